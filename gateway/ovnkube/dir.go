@@ -3,11 +3,9 @@
 package ovnkube
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -115,11 +113,11 @@ func parseManifest(path string, file yamlfile.File, previous manifest) manifest 
 		switch {
 		case o.Err != nil && o.Err.TooLarge:
 			previous.problems = []string{fmt.Sprintf("%s: %v", path, o.Err)}
-			previous.known = previous.known || (file.Text != nil && !mayHoldNodes(file.Text))
+			previous.known = previous.known || (file.Text != nil && !mayBeNode(yamlfile.Unparsed(file.Text)))
 			return previous
 		case o.Err != nil:
 			report("%s: %v", path, o.Err)
-			m.known = m.known && !mayHoldNodes(o.Text)
+			m.known = m.known && !mayHoldNodes(&o)
 		default:
 			if err := m.add(&o); err != nil {
 				report("%s:%d: %s %s: %v", path, o.Outline.Line, o.Kind, o.Name, err)
@@ -134,12 +132,23 @@ func parseManifest(path string, file yamlfile.File, previous manifest) manifest 
 	return m
 }
 
-var nodeKind = regexp.MustCompile(`kind\W+(node|uplinkstate)(list)?\b`)
+// mayHoldNodes reports whether a refused object may be or contain a Node or UplinkState.
+func mayHoldNodes(o *yamlfile.Object) bool {
+	for c := range o.Nested() {
+		if mayBeNode(c) {
+			return true
+		}
+	}
+	return mayBeNode(o.Own())
+}
 
-// mayHoldNodes reports whether refused text may define a Node or UplinkState. It ignores zero bytes, so that it also
-// finds the kind in UTF-16.
-func mayHoldNodes(text []byte) bool {
-	return nodeKind.Match(bytes.ToLower(bytes.ReplaceAll(text, []byte{0}, nil)))
+func mayBeNode(c yamlfile.Candidate) bool {
+	for key, value := range c {
+		if strings.EqualFold(key, "kind") && yamlfile.IsKind(value, "Node", "UplinkState") {
+			return true
+		}
+	}
+	return false
 }
 
 func addMissing[T any](to, from map[string]T) {
@@ -165,7 +174,7 @@ func (m *manifest) add(o *yamlfile.Object) error {
 	}
 	kind := strings.TrimSuffix(strings.ToLower(o.Kind), "list")
 	if kind == "" || kind == "node" || kind == "uplinkstate" {
-		m.known = m.known && kind == "" && !mayHoldNodes(o.Text)
+		m.known = m.known && kind == "" && !mayHoldNodes(o)
 		return fmt.Errorf("kind: %q is not supported: write Node, UplinkState, or a List with items", o.Kind)
 	}
 	return nil

@@ -9,8 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"regexp"
-	"strconv"
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -73,7 +71,7 @@ func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 		default:
 			d.unreadable(e.Line, e.Remedy, "%s", e.Reason)
 		}
-		if d.failures > failures && !understood && d.mayHidePolicy(&o) {
+		if d.failures > failures && d.mayHidePolicy(&o, understood) {
 			d.c.hidesPolicy = true
 			d.c.unreadable = true
 		}
@@ -83,21 +81,6 @@ func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 		last.Reason += fmt.Sprintf(" (and %d more errors in this file)", more)
 	}
 	return d.c
-}
-
-var (
-	policyWords   = regexp.MustCompile(`(?i)` + model.KindPolicy + `|policy-for|` + regexp.QuoteMeta(policy.APIVersion))
-	namespaceKind = regexp.MustCompile(`(?i)kind\W+` + resolve.KindNamespace)
-)
-
-// mayHidePolicy reports whether a refused object may be a policy, or a Namespace whose name is unknown. Text with a
-// zero byte is in an unknown encoding, and may be anything, as may objects that were skipped.
-func (d *decoder) mayHidePolicy(o *yamlfile.Object) bool {
-	if bytes.IndexByte(o.Text, 0) >= 0 || (o.Err != nil && o.Err.SkipsObjects) {
-		return true
-	}
-	return policyWords.MatchString(o.Kind) || policyWords.Match(o.Text) ||
-		(namespaceKind.Match(o.Text) && !d.c.refused[model.Ref{Kind: resolve.KindNamespace, Name: o.Name}])
 }
 
 // unreadable records an error for a YAML document from which the object's kind or name could not
@@ -114,8 +97,8 @@ func (d *decoder) fail(line int, p model.Problem) {
 	}
 }
 
-// object decodes and validates one object, and records either the object or its errors. understood is true if
-// the object hides no policy in spite of its errors: it is an invalid policy that isolates its pods, or a repetition.
+// object decodes and validates one object, and records either the object or its errors. understood is true if its
+// errors open no pod: it is an invalid policy that isolates its pods, or a repetition.
 func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	if (in.Kind == "Node" && in.APIVersion == "v1") || in.Kind == "UplinkState" {
 		// Ignore Node and UplinkState objects. They are meant for the OVN gateway, which may read the same
@@ -137,13 +120,15 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
 		d.c.refused[ref] = true
 		field, value := "apiVersion", in.APIVersion
-		if !ours && (in.APIVersion == policy.APIVersion || strings.Contains(strings.ToLower(in.Kind), "networkpol")) {
+		if in.Kind == "Node" {
+			want = "v1"
+		} else if !ours && (in.Kind == "NetworkPolicy" || traitsOf(in.Own()).mayBePolicy()) {
 			field, value = "kind", in.Kind
 			want = model.KindPolicy + " with apiVersion " + policy.APIVersion
 		}
 		d.fail(at(field), model.Problem{
 			Object: ref, Field: field, Reason: fmt.Sprintf("%q is not supported", value),
-			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrUnknown,
+			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrInvalid,
 		})
 		return false
 	}
@@ -200,11 +185,12 @@ func duplicate(ref model.Ref, first Position) model.Problem {
 // strict decodes the JSON text raw into the API object o, and returns a problem for each unknown field or
 // value of the wrong type.
 func strict(raw []byte, ref model.Ref, o any) []model.Problem {
-	unfit, err := json.UnmarshalStrict(raw, o)
+	unfit, err := json.UnmarshalStrict(raw, o, json.DisallowUnknownFields) // yamlfile has refused duplicate keys
 	if err != nil {
-		p := model.Problem{Object: ref, Reason: jsonReason(err), Is: model.ErrInvalid}
+		p := model.Problem{Object: ref, Reason: err.Error(), Is: model.ErrInvalid}
 		if te, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok {
 			p.Field = te.Field
+			p.Reason = "unexpected " + te.Value
 			p.Remedy = "give a " + jsonType(te)
 			if te.Value == "bool" && jsonType(te) == "string" {
 				p.Remedy = `put the value in quotes: YAML reads off, on, yes, no, y and n as booleans`
@@ -215,21 +201,13 @@ func strict(raw []byte, ref model.Ref, o any) []model.Problem {
 	}
 	list := make([]model.Problem, 0, len(unfit))
 	for _, e := range unfit {
-		p := model.Problem{Object: ref, Reason: e.Error(), Remedy: "remove the field or fix its spelling", Is: model.ErrInvalid}
+		p := model.Problem{Object: ref, Reason: "unknown field", Remedy: "remove the field or fix its spelling", Is: model.ErrInvalid}
 		if f := json.FieldError(nil); errors.As(e, &f) {
 			p.Field = f.FieldPath()
-			p.Reason = strings.TrimSpace(strings.Replace(p.Reason, strconv.Quote(p.Field), "", 1))
 		}
 		list = append(list, p)
 	}
 	return list
-}
-
-func jsonReason(err error) string {
-	if te, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok {
-		return fmt.Sprintf("unexpected %s", te.Value)
-	}
-	return strings.TrimPrefix(err.Error(), "json: ")
 }
 
 func jsonType(te *gojson.UnmarshalTypeError) string {
