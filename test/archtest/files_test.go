@@ -19,10 +19,9 @@ import (
 
 // file is a Go source file of the repository.
 type file struct {
-	path      string // relative to the repository's root
-	src       []byte
-	ast       *ast.File
-	positions *token.FileSet
+	path string // relative to the repository's root
+	src  []byte
+	ast  *ast.File
 }
 
 func (f file) test() bool      { return strings.HasSuffix(f.path, "_test.go") }
@@ -81,13 +80,12 @@ func parseGoFiles(t *testing.T) []file {
 		if err != nil {
 			t.Fatal(err)
 		}
-		positions := token.NewFileSet()
-		parsed, err := parser.ParseFile(positions, path, src, parser.ParseComments|parser.SkipObjectResolution)
+		parsed, err := parser.ParseFile(token.NewFileSet(), path, src, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			t.Errorf("parse: %v", err)
 			continue
 		}
-		files = append(files, file{path, src, parsed, positions})
+		files = append(files, file{path, src, parsed})
 	}
 	if len(files) < 20 {
 		t.Fatalf("only %d Go files found", len(files))
