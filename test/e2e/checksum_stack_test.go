@@ -92,6 +92,7 @@ var nstatLine = regexp.MustCompile(`(?m)^(\S*InCsumErrors)\s+(\d+)`)
 // checksumErrors returns the checksum error counters of a pod's kernel, by name.
 func (c *cluster) checksumErrors(p *lab.Pod) map[string]int {
 	c.t.Helper()
+	testkit.RequireTool(c.t, "nstat")
 	out, err := p.Run(c.ctx, "nstat", "-az")
 	c.must(err)
 	all := map[string]int{}

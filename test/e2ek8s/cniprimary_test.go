@@ -39,7 +39,7 @@ fi
 func newCNIFiles(r *kubelab.Runtime, t *testing.T) cniFiles {
 	f := cniFiles{install.Node{BinDir: t.TempDir(), ConfDir: t.TempDir()}, t}
 	r.CNI.Path = []string{f.BinDir, kubelab.PluginDir()}
-	testkit.Must(t, os.Symlink(filepath.Join(kubelab.PluginDir(), "ptp"), filepath.Join(f.BinDir, "ptp")))
+	testkit.Must(t, os.Symlink(kubelab.ReferencePlugin(t, "ptp"), filepath.Join(f.BinDir, "ptp")))
 	return f
 }
 

@@ -24,6 +24,7 @@ import (
 // dhcpClient is a DHCP client as Debian ships it.
 type dhcpClient struct {
 	name     string
+	program  string // the program that the script needs
 	script   string // starts the client on the device lan
 	resolver string // the file in which the client stores its name servers
 	ipv6     bool   // true if the client speaks DHCPv6
@@ -35,17 +36,17 @@ func dhcpClients() []dhcpClient {
 	return []dhcpClient{
 		// The two dhclients take turns with their script. It reads and then rewrites resolv.conf, so the one for IPv6
 		// could otherwise remove the name server that the one for IPv4 has just written.
-		{"dhclient", `mkdir /var/lib/dhcp
+		{"dhclient", "dhclient", `mkdir /var/lib/dhcp
 printf '#!/bin/sh\nexec flock --close /run/configure.lock /sbin/dhclient-script\n' >/run/configure
 chmod +x /run/configure
 dhclient -4 -d -sf /run/configure lan & dhclient -6 -d -sf /run/configure lan & wait`, "etc/resolv.conf", true},
-		{"dhcpcd", `mkdir /var/lib/dhcpcd; dhcpcd --nobackground --nodelay lan & wait`, "etc/resolv.conf", true},
-		{"networkd", `mkdir -p /run/systemd/netif /etc/systemd/network; chown systemd-network /run/systemd/netif
+		{"dhcpcd", "dhcpcd", `mkdir /var/lib/dhcpcd; dhcpcd --nobackground --nodelay lan & wait`, "etc/resolv.conf", true},
+		{"networkd", "/lib/systemd/systemd-networkd", `mkdir -p /run/systemd/netif /etc/systemd/network; chown systemd-network /run/systemd/netif
 printf '[Match]\nName=lan\n[Network]\nDHCP=ipv4\n[DHCPv4]\nUseMTU=yes\nUseDomains=yes\n' >/etc/systemd/network/lan.network
 SYSTEMD_LOG_TARGET=console /lib/systemd/systemd-networkd & wait`, "run/systemd/netif/state", true},
 		// udhcpc runs a script to configure the interface. udhcpc treats a short lease as two minutes long, so the test
 		// sends a signal to make udhcpc renew earlier.
-		{"udhcpc", `cat >/run/configure <<'END'
+		{"udhcpc", "busybox", `cat >/run/configure <<'END'
 #!/bin/sh
 [ "$1" = bound ] || [ "$1" = renew ] || exit 0
 ip link set lan mtu $mtu
@@ -129,6 +130,7 @@ func (g *dhcpGuest) shell(script string) string {
 
 // background runs a command in the guest's network namespace until the test ends.
 func (g *dhcpGuest) background(name string, args ...string) {
+	testkit.RequireTool(g.t, name)
 	log, err := os.OpenFile(filepath.Join(g.dir, "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	testkit.Must(g.t, err)
 	defer log.Close()
@@ -140,11 +142,12 @@ func (g *dhcpGuest) background(name string, args ...string) {
 }
 
 // boot starts the guest's client.
-func (g *dhcpGuest) boot() { g.background("unshare", g.client.unshareArgs(g.dir)...) }
+func (g *dhcpGuest) boot() { g.background("unshare", g.client.unshareArgs(g.t, g.dir)...) }
 
 // unshareArgs returns the arguments with which unshare runs the client. The client has its own /etc, /run, /var/lib and
 // host name, so it cannot change those of the machine. /sys is read-only, so the client does not wait for udev.
-func (c dhcpClient) unshareArgs(dir string) []string {
+func (c dhcpClient) unshareArgs(t *testing.T, dir string) []string {
+	testkit.RequireTool(t, c.program)
 	return []string{"--mount", "--uts", "--pid", "--mount-proc", "--kill-child", "sh", "-ec", `cd "$0"; mkdir etc run
 for f in passwd group nsswitch.conf alternatives dhcp dhcpcd.conf; do cp -a /etc/$f etc; done
 printf '%032x\n' 7 >etc/machine-id; : >etc/resolv.conf; : >etc/fstab

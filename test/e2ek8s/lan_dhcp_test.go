@@ -20,7 +20,7 @@ import (
 
 // dhcpWrapper runs the real plugin with another socket than this machine's /run/cni/dhcp.sock.
 const dhcpWrapper = `#!/bin/sh
-exec %s/dhcp <<END
+exec %s <<END
 $(sed 's|"type":"dhcp"|&,"daemonSocketPath":"%s"|')
 END
 `
@@ -73,7 +73,7 @@ func (l leaseLab) waitReleased(mac string) {
 
 // prepareLeases installs the wrapper of the plugin dhcp, and starts to record the released leases.
 func (l leaseLab) prepareLeases() {
-	testkit.WriteProgram(l.T, filepath.Join(l.dir, "dhcp"), fmt.Appendf(nil, dhcpWrapper, kubelab.PluginDir(), l.socket()))
+	testkit.WriteProgram(l.T, filepath.Join(l.dir, "dhcp"), fmt.Appendf(nil, dhcpWrapper, kubelab.ReferencePlugin(l.T, "dhcp"), l.socket()))
 	newWire(l.Cluster, l.router).onFrame(func(frame []byte) {
 		const headers = 14 + 20 + 8
 		m, err := dhcpv4.FromBytes(frame[min(headers, len(frame)):])
@@ -85,7 +85,7 @@ func (l leaseLab) prepareLeases() {
 
 func (l leaseLab) startDaemon() {
 	// The daemon enters each pod's network namespace, so one serves both nodes.
-	serve(l.Cluster, l.laptop, filepath.Join(kubelab.PluginDir(), "dhcp"), "daemon", "-socketpath", l.socket())
+	serve(l.Cluster, l.laptop, kubelab.ReferencePlugin(l.T, "dhcp"), "daemon", "-socketpath", l.socket())
 	l.succeeds(l.laptop, "test -S "+l.socket())
 }
 

@@ -111,6 +111,7 @@ func (l *lanLab) keepalived(h *lab.Pod, priority int, routers []virtualRouter) {
   }
 }
 `
+	testkit.RequireTool(l.T, "keepalived")
 	var text []byte
 	for _, r := range routers {
 		text = fmt.Appendf(text, instance, r.id, priority, r.option, r.address)

@@ -193,7 +193,7 @@ func (v *bridgedVM) reboot(t *testing.T) {
 	v.ns.Exec(t, "sh", "-ec", "ip link set lan down; ip address flush lan; ip link set lan up")
 	client := v.client
 	client.script = "echo noarp >>/etc/dhcpcd.conf\n" + client.script // dhcpcd's ARP probes take five seconds
-	cmd := v.ns.Start(t, "unshare", client.unshareArgs(t.TempDir())...)
+	cmd := v.ns.Start(t, "unshare", client.unshareArgs(t, t.TempDir())...)
 	v.stop = func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
 }
 

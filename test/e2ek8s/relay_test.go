@@ -32,6 +32,7 @@ exit 0
 // serve runs a program in a pod until the test ends, and logs its output if the test fails.
 func serve(c *kubelab.Cluster, p *lab.Pod, name string, args ...string) {
 	c.T.Helper()
+	testkit.RequireTool(c.T, name)
 	out, err := os.CreateTemp(c.T.TempDir(), "output")
 	testkit.Must(c.T, err)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -26,19 +26,20 @@ func TestLeaseHasTheDHCPOptionsOfItsVM(t *testing.T) {
 	const options = `"dhcpOptions": {"bootFileName": "pxelinux.0", "tftpServerName": "10.0.0.5", "ntpServers": ["10.0.0.6", "10.0.0.7"],
 		"privateOptions": [{"option": 240, "value": "site"}]}`
 	for i, x := range []struct {
-		binding, script string
-		want            []string
+		binding, program, script string
+		want                     []string
 	}{
-		{`"binding": {"name": "managedtap"}`, "dhclient -4 -d -lf /run/lease lan & wait",
+		{`"binding": {"name": "managedtap"}`, "dhclient", "dhclient -4 -d -lf /run/lease lan & wait",
 			[]string{`bootfile-name "pxelinux.0"`, `tftp-server-name "10.0.0.5"`, "ntp-servers 10.0.0.6,10.0.0.7", `unknown-240 "site"`}},
-		{`"bridge": {}`, `printf '#!/bin/sh\nenv >/run/lease\n' >/run/save; chmod +x /run/save; busybox udhcpc -f -i lan -s /run/save & wait`,
+		{`"bridge": {}`, "busybox",
+			`printf '#!/bin/sh\nenv >/run/lease\n' >/run/save; chmod +x /run/save; busybox udhcpc -f -i lan -s /run/save & wait`,
 			[]string{"bootfile=pxelinux.0", "tftp=10.0.0.5", "siaddr=10.0.0.5", "ntpsrv=10.0.0.6 10.0.0.7", "opt240=73697465"}},
 	} {
 		v := addBridgedVM(c, 10+i, "red", x.binding+", "+options, "")
-		v.connectGuest(t, dhcpClient{script: x.script})
+		v.connectGuest(t, dhcpClient{program: x.program, script: x.script})
 		v.ns.IP(t, "link set lan up")
 		dir := t.TempDir()
-		v.ns.Start(t, "unshare", v.client.unshareArgs(dir)...)
+		v.ns.Start(t, "unshare", v.client.unshareArgs(t, dir)...)
 		c.Eventually("the lease of "+v.PodName, func() error {
 			lease, err := os.ReadFile(filepath.Join(dir, "run/lease"))
 			for _, want := range x.want {

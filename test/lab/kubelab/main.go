@@ -20,8 +20,19 @@ var picot, pluginDir string
 // Picot returns the path of the binary under test.
 func Picot() string { return picot }
 
-// PluginDir returns the directory of the CNI plugins.
+// PluginDir returns the directory of the CNI plugins. Take the path of a reference plugin from [ReferencePlugin].
 func PluginDir() string { return pluginDir }
+
+// ReferencePlugin returns the path of a reference CNI plugin, and skips the test if make has not built those plugins.
+func ReferencePlugin(t testing.TB, name string) string {
+	t.Helper()
+	return filepath.Join(requireReferencePlugins(t), name)
+}
+
+func requireReferencePlugins(t testing.TB) (dir string) {
+	t.Helper()
+	return testkit.RequireCached(t, "cni-plugins", "scripts/build-tool", "cni-plugins")
+}
 
 // Servers is a pool of API servers for the tests that need no special options.
 var Servers = apitest.Pool{Options: apitest.Options{AuditPolicy: auditPolicy}}

@@ -32,7 +32,7 @@ type Runtime struct {
 
 // Runtime returns a container runtime for a node.
 func (c *Cluster) Runtime(n *lab.Node) *Runtime {
-	testkit.RequireCached(c.T, "cni-plugins", "scripts/build-tool", "cni-plugins")
+	requireReferencePlugins(c.T)
 	plugins := patientExec{&invoke.DefaultExec{RawExec: &invoke.RawExec{Stderr: os.Stderr}}, c.T, n.RunDir()}
 	return &Runtime{c, n, libcni.NewCNIConfigWithCacheDir([]string{pluginDir}, filepath.Join(c.T.TempDir(), "cache"), plugins)}
 }

@@ -81,9 +81,10 @@ func (n *NS) Exec(t testing.TB, name string, args ...string) string {
 }
 
 // Start runs a command in the namespace in the background. The end of the test kills the command if it is
-// still running.
+// still running. Start skips the test if the program is missing, because nsenter would start all the same.
 func (n *NS) Start(t testing.TB, name string, args ...string) *exec.Cmd {
 	t.Helper()
+	testkit.RequireTool(t, name)
 	ctx, cancel := context.WithCancel(context.Background())
 	cmd := n.Command(ctx, name, args...)
 	if err := cmd.Start(); err != nil {

@@ -4,6 +4,7 @@ package testnet
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"os"
@@ -72,6 +73,23 @@ func TestVethOptionsAndPing(t *testing.T) {
 	a.Exec(t, "ping", "-c1", "-W240", "fd00::2")
 	if _, err := a.Try("ping", "-c1", "-W1", "10.0.0.3"); err == nil {
 		t.Error("a ping to an unassigned address was answered")
+	}
+}
+
+// skipRecorder keeps the reason of a skip, which would otherwise count as a test that did not run.
+type skipRecorder struct {
+	testing.TB
+	reason string
+}
+
+func (s *skipRecorder) Skipf(format string, args ...any) { s.reason = fmt.Sprintf(format, args...) }
+
+// Otherwise the test would wait for the program's effect until its patience ends.
+func TestStartNamesAMissingProgramAtOnce(t *testing.T) {
+	skip := &skipRecorder{TB: t}
+	New(t, "a").Start(skip, "no-such-daemon")
+	if !strings.Contains(skip.reason, "needs the program no-such-daemon") {
+		t.Errorf("the test is skipped with the reason %q", skip.reason)
 	}
 }
 
