@@ -64,7 +64,6 @@ func Observe(ctx context.Context, out io.Writer, runDir string, o *observe.Optio
 // ignoredFilter returns the key of a filter that the agent does not apply according to its response, or "".
 func ignoredFilter(asked *filter.Set, response http.Header) string {
 	applied, _ := url.ParseQuery(response.Get(status.AppliedFilter))
-	applied.Set("verdict", "") // every agent applies this one
 	for _, key := range filter.Keys() {
 		if asked.Query().Has(key) && !applied.Has(key) {
 			return key

@@ -23,7 +23,7 @@ func TestObserveFailsIfTheAgentIgnoresAFilter(t *testing.T) {
 		applied string
 		say     string
 	}{
-		{filter.Set{Verdicts: []string{"dropped"}}, "", ""},
+		{filter.Set{Verdicts: []string{"dropped"}}, "verdict=dropped", ""},
 		{filter.Set{IP: "10.0.0.1"}, "ip=10.0.0.1", ""},
 		{filter.Set{IP: "10.0.0.1"}, "", "--ip: the agent at"},
 		{filter.Set{IP: "10.0.0.1", L4Port: "80"}, "ip=10.0.0.1", "--l4-port: the agent at"},

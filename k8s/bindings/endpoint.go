@@ -48,7 +48,7 @@ func (p *Static) endpoint(key model.EndpointKey) writer.Op {
 	if op := p.status(k, &e); op.Verb != writer.None {
 		return op
 	}
-	if op := p.listDefinitions(k, &e); op.Verb != writer.None {
+	if op := listDefinitions(k, &e); op.Verb != writer.None {
 		return op
 	}
 	return p.listAddresses(k, &e)

@@ -228,11 +228,8 @@ func TestNoNodeStaysTaintedWithoutAController(t *testing.T) {
 		t.Fatalf("the cleanup removed only %q", removed)
 	}
 
-	// One of the other replicas never becomes ready, and one is of a release that does not know the taint.
+	// The other replica never becomes ready.
 	r.Patch(t, systemPods+"successor/status", fmt.Sprintf(readiness, "False"))
-	r.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: older, namespace: picot-system, labels: {app.kubernetes.io/name: picot-controller}},
-  spec: {nodeName: elsewhere, containers: [{name: c, image: none}]}}`)
-	r.Patch(t, systemPods+"older/status", fmt.Sprintf(readiness, "True"))
 	run()
 	if r.tainted("node") {
 		t.Error("the last replica left the taint")

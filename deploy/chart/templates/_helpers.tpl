@@ -28,7 +28,7 @@ the pod also stays there, or Kubernetes would evict it every five minutes. A dea
 
 {{- /*
 Lets a pod start on a new node that the controller has tainted. Every pod of picot has this toleration, even beside one
-for all taints: the controller recognises by it the releases that know the taint (k8s/controller/rollout).
+for all taints: during an upgrade or a rollback, a controller of 0.2.0 ignores the pods that lack it.
 */}}
 {{- define "picot.newNodeTaint" }}startup-taint.cluster-autoscaler.kubernetes.io/picot{{ end }}
 {{- define "picot.newNodeToleration" -}}

@@ -176,7 +176,7 @@ func trimDaemon(p *corev1.Pod) *corev1.Pod {
 		out.Status = corev1.PodStatus{NominatedNodeName: p.Status.NominatedNodeName, QOSClass: p.Status.QOSClass}
 		return out
 	}
-	out.Spec = corev1.PodSpec{NodeName: p.Spec.NodeName, Affinity: p.Spec.Affinity, Tolerations: p.Spec.Tolerations}
+	out.Spec = corev1.PodSpec{NodeName: p.Spec.NodeName, Affinity: p.Spec.Affinity}
 	if p.Spec.NodeName == "" {
 		out.Status.Conditions = p.Status.Conditions
 	}

@@ -47,11 +47,6 @@ func isNewNodeTaint(t corev1.Taint) bool { return t.Key == wellknown.NewNodeTain
 
 func isTainted(n *corev1.Node) bool { return slices.ContainsFunc(n.Spec.Taints, isNewNodeTaint) }
 
-// knowsTaint reports whether a pod names the taint in a toleration. All pods of a release that can remove the taint do.
-func knowsTaint(p *corev1.Pod) bool {
-	return slices.ContainsFunc(p.Spec.Tolerations, func(t corev1.Toleration) bool { return t.Key == wellknown.NewNodeTaint })
-}
-
 func (t *taints) noteNode(n *corev1.Node, deleted bool) {
 	switch {
 	case deleted:
@@ -131,7 +126,7 @@ func awaitsPlugin(agents []*corev1.Pod) bool {
 		chains := slices.ContainsFunc(p.Spec.InitContainers, func(c corev1.Container) bool {
 			return c.Name == installer && slices.Contains(c.Args, chained)
 		})
-		return !chains || !knowsTaint(p) || hasInstalled(p)
+		return !chains || hasInstalled(p)
 	})
 }
 
@@ -151,7 +146,7 @@ func isKarpenters(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Spec.Taints, func(t corev1.Taint) bool { return strings.HasPrefix(t.Key, prefix) })
 }
 
-// leave removes all taints if no other replica would, as after an uninstall, or a rollback to a release without the taint.
+// leave removes all taints if no other replica would, as after an uninstall.
 func (t *taints) leave(ctx context.Context) {
 	// The cache may lack the last writes, but it has every Node that this replica can have tainted.
 	mayBeTainted := func(n *corev1.Node) bool {
@@ -176,7 +171,7 @@ func (t *taints) hasSuccessor(ctx context.Context) (ready bool) {
 		if err != nil {
 			return true, err
 		}
-		candidates := slices.DeleteFunc(replicas.Items, func(p corev1.Pod) bool { return p.DeletionTimestamp != nil || !knowsTaint(&p) })
+		candidates := slices.DeleteFunc(replicas.Items, func(p corev1.Pod) bool { return p.DeletionTimestamp != nil })
 		ready = slices.ContainsFunc(candidates, isReady)
 		return ready || len(candidates) == 0, nil
 	})

@@ -15,7 +15,7 @@ import (
 
 func TestOnlyANewNodeThatAwaitsThePluginIsTainted(t *testing.T) {
 	const (
-		starting = `{spec: {tolerations: [{key: ` + wellknown.NewNodeTaint + `}], initContainers: [{name: install-cni, args: [--chain=true]}]},
+		starting = `{spec: {initContainers: [{name: install-cni, args: [--chain=true]}]},
   status: {initContainerStatuses: [{name: install-cni, ready: false}]}}`
 		plain = `{}`
 	)
@@ -31,7 +31,6 @@ func TestOnlyANewNodeThatAwaitsThePluginIsTainted(t *testing.T) {
 		"without an agent":        {plain, nil, 0, 0},
 		"installed":               {plain, []string{installed}, 0, 0},
 		"in a rollout":            {plain, []string{installed, starting}, 0, 0},
-		"in a rollback":           {plain, []string{starting, edited("key: "+wellknown.NewNodeTaint, "operator: Exists")}, 0, 0},
 		"with Multus":             {plain, []string{edited("--chain=true", "--chain=false")}, 0, 0},
 		"without the plugin":      {plain, []string{edited("install-cni", "mount-bpffs")}, 0, 0},
 		"of Karpenter":            {`metadata: {labels: {karpenter.sh/nodepool: default}}`, []string{starting}, 0, 0},
@@ -74,7 +73,6 @@ func TestNodeWithoutAPodIsTaintedOnlyIfADaemonSetWillChainThePlugin(t *testing.T
 		"not tolerated":            {tainted("{key: other, effect: NoSchedule}"), []string{set}, false},
 		"only avoided":             {tainted("{key: other, effect: PreferNoSchedule}"), []string{set}, true},
 		"in a DaemonSet that ends": {plain, []string{edited("name: agent", `deletionTimestamp: "2000-01-01T00:00:00Z"`)}, false},
-		"in a rollback":            {plain, []string{edited("key: "+wellknown.NewNodeTaint+", ", "")}, false},
 		"with Multus":              {plain, []string{edited("--chain=true", "--chain=false")}, false},
 		"without the plugin":       {plain, []string{edited("install-cni", "mount-bpffs")}, false},
 		"of Karpenter":             {`metadata: {labels: {os: linux, karpenter.sh/nodepool: default}}`, []string{set}, false},
