@@ -206,24 +206,33 @@ func (c *cluster) testGlobalFlags(t *testing.T) {
 	if len(flags) < 20 {
 		t.Fatalf("found only %d flags in\n%s", len(flags), options)
 	}
-	line := "version --client --as-user-extra key=value" // kubectl 1.34 lacks this flag
+	kuberc := filepath.Join(t.TempDir(), "kuberc")
+	testkit.Must(t, os.WriteFile(kuberc, []byte("apiVersion: kubectl.config.k8s.io/v1beta1\nkind: Preference\n"), 0o600))
+	defaults := "--as-user-extra key=value" // kubectl 1.34 lacks this flag
 	for _, f := range flags {
-		if f[2] == "--namespace" {
-			continue // version refuses it
-		}
 		value := strings.ReplaceAll(strings.Trim(f[3], "'"), "[]", "key=value")
-		line += " " + f[2] + "=" + value
+		defaults += " " + f[2] + "=" + value
 		if f[1] != "" {
-			line += " " + f[1] + " " + cmp.Or(value, "x")
+			defaults += " " + f[1] + " " + cmp.Or(value, "x")
 		}
 	}
 	// kubectl itself would reject the empty name of a kuberc file.
-	out, err := exec.Command(filepath.Join(c.bin, "kubectl-picot"), strings.Fields(line)...).CombinedOutput()
+	out, err := exec.Command(filepath.Join(c.bin, "kubectl-picot"), strings.Fields("version --client "+defaults)...).CombinedOutput()
 	if err != nil {
-		t.Errorf("%s: %v: %s", line, err, out)
+		t.Errorf("%s: %v: %s", defaults, err, out)
 	}
 
-	for _, line := range []string{"picot -v=6 show status", "picot trace nep/port 10.0.0.2 -v --v=6"} {
+	others := "-n shop --kuberc " + kuberc + " --warnings-as-errors --match-server-version --profile cpu --profile-output " + os.DevNull
+	for _, command := range []string{"version", "version --client", "doctor", "show nodes", "trace default/nep/port 10.0.0.2", "completion bash", "help status"} {
+		for _, line := range []string{others + " " + command, command + " " + others} {
+			if out, err := c.command(t, "picot "+line).CombinedOutput(); err != nil {
+				t.Errorf("%s: %v: %s", line, err, out)
+			}
+		}
+	}
+
+	const trace = "trace nep/port 10.0.0.2"
+	for _, line := range []string{"picot -v=6 show status", "picot " + trace + " -v --v=6", "picot -v 6 " + trace, "picot " + trace + " -v6"} {
 		log, err := c.command(t, line).CombinedOutput()
 		if err != nil || !strings.Contains(string(log), "/pods/agent/exec") {
 			t.Errorf("%s does not log its requests (error: %v):\n%s", line, err, log)

@@ -21,7 +21,9 @@ func main() {
 	// Stop catching signals one second after the first signal, so that a second Ctrl-C kills the program. The
 	// delay is needed because timeout(1) sends its signal twice, and the repeat must not kill the program.
 	context.AfterFunc(ctx, func() { time.AfterFunc(time.Second, stop) })
-	err := kubectlplugin.Command().ExecuteContext(ctx)
+	cmd := kubectlplugin.Command()
+	cmd.SetArgs(kubectlplugin.SpellOutLogLevel(os.Args[1:]))
+	err := cmd.ExecuteContext(ctx)
 	stop()
 	if err == nil {
 		return

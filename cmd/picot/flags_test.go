@@ -79,9 +79,9 @@ func usedFlags() map[string]string {
 		gateway  = "node-name run-dir disable-udn-arp-ndp-flood enable-network-segmentation role static ovs-db nb-db sb-db ca cert key " +
 			"server-name leader-only ovs-run-dir physical-network host-representor ipv4 ipv6 cooldown sweep audit age-threshold "
 		server = "kubeconfig in-cluster namespace "
-		// The last five flags accept only their defaults.
+		// Every command accepts kubectl's global flags, as in kubectl, even if it has no use for one.
 		kubectl = "agents as as-group as-uid as-user-extra cache-dir certificate-authority client-certificate client-key cluster context " +
-			"disable-compression insecure-skip-tls-verify kubeconfig log-flush-frequency password proxy-url request-timeout server " +
+			"disable-compression insecure-skip-tls-verify kubeconfig log-flush-frequency namespace password proxy-url request-timeout server " +
 			"tls-server-name token user username v vmodule kuberc match-server-version profile profile-output warnings-as-errors "
 		onNodes = kubectl + "node-timeout "
 	)
@@ -105,15 +105,15 @@ func usedFlags() map[string]string {
 		"picot trace":         packet + "run-dir in frame arp-for nd-for dst from-node segment read number",
 		"picot version":       "output",
 
-		"kubectl picot connectivity perf": onNodes + "namespace nodes network timeout pairs streams duration output",
-		"kubectl picot connectivity test": onNodes + "namespace nodes network timeout junit",
+		"kubectl picot connectivity perf": onNodes + "nodes network timeout pairs streams duration output",
+		"kubectl picot connectivity test": onNodes + "nodes network timeout junit",
 		"kubectl picot doctor":            onNodes + "nodes output uplink workload quiet transport udp-port fixed-source workers cpus polling max-ports huge-pages",
 		"kubectl picot observe":           onNodes + observe + "all-namespaces",
 		"kubectl picot page":              onNodes + "port open",
-		"kubectl picot pcap":              kubectl + capture + "namespace",
+		"kubectl picot pcap":              kubectl + capture,
 		"kubectl picot status":            kubectl + "wait output",
 		"kubectl picot sysdump":           onNodes + "file",
-		"kubectl picot trace":             onNodes + packet + "namespace",
+		"kubectl picot trace":             onNodes + packet,
 		"kubectl picot version":           onNodes + "client output",
 
 		"picot-controller": server + "node-name config metrics-addr replace-pods run-dir locator-pool nat lease-stale lease-forget " +
@@ -129,13 +129,13 @@ func usedFlags() map[string]string {
 		"picot-lab demo-k8s":       "picot",
 		"picot-bench":              "picot wireguard-go ovs previous only suite workers pairs duration json benchstat list out",
 	}
-	const ofEndpoints = "sort network namespace"
+	const ofEndpoints = "sort network"
 	for view, flags := range map[string]string{
 		"ports": ofEndpoints, "policies": ofEndpoints, "groups": ofEndpoints, "drops": ofEndpoints, "consumed": ofEndpoints, "moves": ofEndpoints,
 		"fdb": ofEndpoints, "neigh": "address " + ofEndpoints, "routes": "sort network", "nodes": "sort",
 		"workers": "", "status": "", "gateway": "",
 	} {
-		used["picot show "+view] = "run-dir output watch " + strings.TrimSuffix(flags, "namespace")
+		used["picot show "+view] = "run-dir output watch " + flags
 		used["kubectl picot show "+view] = onNodes + "nodes output " + flags
 	}
 	return used
@@ -177,10 +177,28 @@ func TestHelpOmitsRefusedFlags(t *testing.T) {
 	}
 }
 
+// Scripts pass the same global flags to every command of kubectl.
+func TestEveryCommandOfThePluginAcceptsTheGlobalFlags(t *testing.T) {
+	const global = " -n shop -s https://127.0.0.1:1 --context c --request-timeout 1s --v 0 --kuberc file --cache-dir dir " +
+		"--warnings-as-errors --match-server-version --profile cpu --profile-output file"
+	eachCommand(func(c *cobra.Command) {
+		name, found := strings.CutPrefix(c.CommandPath(), "kubectl picot")
+		if !found {
+			return
+		}
+		for _, line := range []string{name + global, global + name} {
+			if err := dryRun("kubectl picot" + line); err != nil {
+				t.Errorf("%s: %v", line, err)
+			}
+		}
+	})
+}
+
 // The usual cause of an empty value is an unset variable in a script.
 func TestAValueWithoutEffectIsRefused(t *testing.T) {
 	for line, want := range map[string]string{
 		"picot show fdb --network=":                      "--network is given, but empty",
+		"picot observe --namespace=":                     "--namespace is given, but empty",
 		"picot trace --dport=":                           "--dport is given, but empty",
 		"picot cleanup --node-name=":                     "--node-name is given, but empty",
 		"picot cleanup --wait=-1s":                       "--wait -1s: must be positive",
@@ -188,8 +206,6 @@ func TestAValueWithoutEffectIsRefused(t *testing.T) {
 		"kubectl picot connectivity test --junit=":       "--junit is given, but empty",
 		"kubectl picot status --agents=":                 "--agents is given, but empty",
 		"kubectl picot status --wait=-1m":                "--wait -1m0s: must be positive",
-		"kubectl picot status --profile=cpu":             "does not support it",
-		"kubectl picot status --warnings-as-errors":      "does not support it",
 		"kubectl picot status --context= --profile=none": "",
 		"picot agent --locator-pool= --config=":          "",
 		"picot-controller --metrics-addr=":               "",
@@ -229,7 +245,7 @@ func TestCompletionOffersEveryFixedSet(t *testing.T) {
 		network node-name nodes out ovs ovs-db ovs-run-dir password physical-network picot pod port previous profile profile-output proxy-url
 		read request-timeout run-dir sb-db segment server server-name size sport src src-mac state-dir tls-server-name token trace uplink user
 		username v vmodule wireguard-go workload write`)
-	needsNoWords := regexp.MustCompile(`^(u?int|float|duration|boolfunc)`)
+	needsNoWords := regexp.MustCompile(`^(u?int|float|duration)`)
 	eachCommand(func(c *cobra.Command) {
 		for _, f := range acceptedFlags(c) {
 			want, isFixed := fixed[f.Name]

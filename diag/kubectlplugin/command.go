@@ -52,13 +52,9 @@ func Command() *cobra.Command {
 	return c
 }
 
-// refuseUnused makes the subcommands of root refuse the shared flags that they do not use.
+// refuseUnused makes the subcommands of root refuse picot's own shared flags that they do not use.
 func refuseUnused(root *cobra.Command) {
 	for _, cmd := range root.Commands() {
-		switch cmd.Name() {
-		case "status", "doctor", "page", "sysdump", "version":
-			cli.Refuse(cmd, cmd.Name()+" is not limited to a namespace: leave the flag out, or name picot's own namespace with --agents", "namespace")
-		}
 		switch cmd.Name() {
 		case "status":
 			cli.Refuse(cmd, "status asks only the API server: use --request-timeout or --wait", "node-timeout")

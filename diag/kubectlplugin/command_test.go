@@ -75,7 +75,7 @@ func runPlugin(t *testing.T, args ...string) (output string, commands []string, 
 	c := Command()
 	c.SetOut(&out)
 	c.SetErr(&out)
-	c.SetArgs(append([]string{"--server=" + server.URL}, args...))
+	c.SetArgs(SpellOutLogLevel(append([]string{"--server=" + server.URL}, args...)))
 	err = c.ExecuteContext(t.Context())
 	server.Close()
 	return out.String(), slices.Compact(recorder.commands), err
@@ -90,6 +90,12 @@ func TestFlagsReachTheNodes(t *testing.T) {
 		"doctor --cpus 1,2 --workers auto -o yaml":       "doctor --cpus=1,2 --workers=auto --output=json",
 		"observe -A":                            "observe --output=json",
 		"show drops -n shop --sort frames":      "show status --output=json",
+		"show nodes -n shop":                    "show nodes --output=table",
+		"show drops --namespace=":               "show drops --output=table",
+		"doctor -n shop":                        "doctor --output=table",
+		"observe -A -n shop":                    "observe --output=json",
+		"observe --namespace=":                  "observe --output=json",
+		"pcap -n shop default/web -w -":         "pcap --heartbeats --port default/web.net1",
 		"show moves -n shop":                    "show moves --output=json",
 		"pcap web --dropped --duration 1m -w -": "pcap --heartbeats --port default/web.net1 --dropped=true --duration=1m0s",
 	} {
@@ -152,15 +158,9 @@ func TestATypoGetsOneError(t *testing.T) {
 
 func TestAFlagWithoutEffectInACombinationIsRefused(t *testing.T) {
 	for line, want := range map[string]string{
-		"observe -A -n shop":             "--all-namespaces contradicts",
 		"observe -A --pod web":           "--all-namespaces contradicts",
-		"show drops --namespace=":        "--namespace is given, but empty",
-		"show routes -n shop":            "belong to no namespace",
 		"show fdb --node-timeout 0":      "--node-timeout 0s: must be positive",
-		"pcap -n shop db/web":            "db/web is in another namespace",
-		"trace -n shop db/web 10.0.0.1":  "db/web is in another namespace",
 		"trace web 10.0.0.1 -v -o json":  "--verbose has no effect with -o json",
-		"connectivity test -n shop":      "--namespace without --network",
 		"connectivity test --timeout 0":  "--timeout 0s: must be positive",
 		"version --client --agents mine": "--agents has no effect with --client",
 	} {

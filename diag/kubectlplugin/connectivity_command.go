@@ -53,9 +53,6 @@ only into the test's own namespace. The exit status is 0 if all checks succeed, 
 // withCluster connects to the cluster, calls run, and then deletes the objects that run has created.
 func (t *connectivity) withCluster(cmd *cobra.Command, o *options, run func(context.Context) error) (err error) {
 	t.chosenNamespace = o.overrides.Context.Namespace != ""
-	if t.chosenNamespace && t.network == "" {
-		return errors.New("--namespace without --network: name a Network of that namespace, or leave the flag out")
-	}
 	if err := cli.Positive("--timeout", t.timeout); err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -18,7 +17,8 @@ import (
 	"picot.dev/picot/internal/cli"
 )
 
-// addKubectlFlags adds the flags that "kubectl options" lists.
+// addKubectlFlags adds the flags that "kubectl options" lists. Scripts pass them to every command of kubectl, so a
+// command ignores those that it has no use for.
 func (o *options) addKubectlFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.kubeconfig, "kubeconfig", "", "kubeconfig `file` (default: as kubectl)")
 	names := clientcmd.RecommendedConfigOverrideFlags("")
@@ -29,30 +29,16 @@ func (o *options) addKubectlFlags(f *pflag.FlagSet) {
 
 	hidden := pflag.NewFlagSet("", pflag.ContinueOnError)
 	hidden.AddFlag(klogFlag("vmodule"))
-	// Any value of these two is met, because the plugin keeps no cache and does not buffer its log.
-	hidden.String("cache-dir", "", "")
+	// These control features that the plugin does not have.
+	for _, name := range []string{"cache-dir", "kuberc", "profile", "profile-output"} {
+		hidden.String(name, "", "")
+	}
 	hidden.Duration("log-flush-frequency", 0, "")
-	// These control features that the plugin does not have, so it accepts only kubectl's defaults.
-	for name, off := range map[string]string{"kuberc": "", "profile": "none", "profile-output": "profile.pprof"} {
-		hidden.Func(name, "", func(value string) error { return refuseFeature(value != off) })
-	}
-	for _, name := range []string{"match-server-version", "warnings-as-errors"} {
-		hidden.BoolFunc(name, "", func(value string) error {
-			on, err := strconv.ParseBool(value)
-			return refuseFeature(on || err != nil)
-		})
-	}
+	hidden.Bool("match-server-version", false, "")
+	hidden.Bool("warnings-as-errors", false, "")
 	hidden.VisitAll(func(x *pflag.Flag) { x.Hidden = true })
 	f.AddFlagSet(hidden)
 	cli.SkipValueChecks(f) // in kubectl, an empty value means the default
-}
-
-// refuseFeature returns an error if a flag asks for one of kubectl's features that the plugin lacks.
-func refuseFeature(asked bool) error {
-	if asked {
-		return errors.New("kubectl picot does not support it: leave the flag out")
-	}
-	return nil
 }
 
 // klogFlag returns one of the flags of kubectl's log.
@@ -121,23 +107,4 @@ func (o *options) config() (*rest.Config, string, error) {
 	}
 	namespace, _, err := c.Namespace()
 	return config, namespace, err
-}
-
-// checkNamespaceUsed returns an error if --namespace is set, but each of the workloads names another namespace. All but
-// the first may be IP addresses.
-func (o *options) checkNamespaceUsed(workloads ...string) error {
-	given := o.overrides.Context.Namespace
-	if given == "" {
-		return nil
-	}
-	for i, text := range workloads {
-		if i > 0 && looksLikeAddress(text) {
-			continue
-		}
-		// The command itself reports an invalid name.
-		if w, err := parseWorkload(text, given); err != nil || w.namespace == given {
-			return nil
-		}
-	}
-	return fmt.Errorf("--namespace is %s, but %s is in another namespace: give only one namespace", given, workloads[0])
 }

@@ -45,10 +45,12 @@ Otherwise the exit status is then 1.`,
   kubectl picot observe -n shop -l app=web --last 20 -o json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if allNamespaces && (cmd.Flags().Changed("namespace") || workload != "") {
-				return errors.New("--all-namespaces contradicts --namespace and --pod, which select one namespace: leave it out")
+			if allNamespaces && workload != "" {
+				return errors.New("--all-namespaces contradicts --pod, which selects one namespace: leave it out")
 			}
-			flags.Namespace = o.overrides.Context.Namespace
+			if !allNamespaces { // it overrides --namespace, as in kubectl
+				flags.Namespace = o.overrides.Context.Namespace
+			}
 			if err := flags.Complete(cmd.Flags()); err != nil {
 				return err
 			}

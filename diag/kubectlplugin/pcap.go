@@ -42,9 +42,6 @@ A frame must match all given filters. docs/reference/drop-reasons.md lists the v
 			if err := asked.Filter.Normalize(); err != nil {
 				return err
 			}
-			if err := o.checkNamespaceUsed(args...); err != nil {
-				return err
-			}
 			c, err := connect(cmd.Context(), o)
 			if err != nil {
 				return err

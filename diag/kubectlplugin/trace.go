@@ -50,7 +50,7 @@ packet or its reply, or knows a fault on their path.`,
 		Args:              traceArguments,
 		ValidArgsFunction: o.completeArguments(2, workloads),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := cmp.Or(checkRequest(r, args[1]), flags.CheckTrace(cmd.Flags(), output), o.checkNamespaceUsed(args...)); err != nil {
+			if err := cmp.Or(checkRequest(r, args[1]), flags.CheckTrace(cmd.Flags(), output)); err != nil {
 				return err
 			}
 			c, err := connect(cmd.Context(), o)
@@ -66,7 +66,7 @@ packet or its reply, or knows a fault on their path.`,
 	}
 	f := cmd.Flags()
 	flags.AddTrace(f, &r, &verbose)
-	addLogLevel(f, "") // -v means --verbose here, as in picot trace
+	addLogLevel(f, "") // -v means --verbose here, as in picot trace; see SpellOutLogLevel
 	cli.AddOutputFlag(f, &output, cli.Table)
 	f.StringVar(&network, "network", "", "`name` of the sender's network (default: the first that both pods have)")
 	return cmd

@@ -57,7 +57,7 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 
 // Complete checks the parsed flags, and splits the value of --pod into a namespace and a name.
 func (o *Options) Complete(f *pflag.FlagSet) error {
-	if err := cli.RefuseEmpty(f, append(filter.Keys(), "namespace", "pod", "label", "network")...); err != nil {
+	if err := cli.RefuseEmpty(f, append(filter.Keys(), "pod", "label", "network")...); err != nil {
 		return err
 	}
 	for _, selector := range o.Labels {
