@@ -204,7 +204,7 @@ func TestLogOfManifestsSaysWhatChanged(t *testing.T) {
 			return n
 		}
 		for _, at := range []string{"/m/a.yaml:4: ", "/m/a.yaml:5: "} {
-			w.agent.desired <- update{synced: true, findings: finding.List{finding.Of(model.Problem{Reason: at + "9 is too small"})}}
+			w.agent.desired <- update{synced: true, findings: finding.List{finding.Of(model.Problem{Cause: at + "9 is too small"})}}
 			w.pass(time.Minute)
 			w.problem(at, true)
 		}

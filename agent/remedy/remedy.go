@@ -23,8 +23,7 @@ import (
 type Advice struct {
 	Reason string // the reason of the Event
 	Frames string // such as "VRRP to 224.0.0.18"
-	Cause  string
-	Remedy string
+	model.Fault
 }
 
 const (

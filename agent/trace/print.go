@@ -65,11 +65,11 @@ func printAnswer(r *Result, rows *cli.Rows) {
 	} else if r.Check != "" {
 		row("check", "%s", r.Check)
 	}
-	for _, f := range r.FaultProblems() {
-		rows.AddProblem("FAULT", f)
+	for _, f := range r.FaultDetails {
+		rows.AddFault("FAULT", f.Fault())
 	}
-	for _, w := range r.WarningProblems() {
-		rows.AddProblem("warning", w)
+	for _, w := range r.WarningDetails {
+		rows.AddFault("warning", w.Fault())
 	}
 	for _, line := range r.CopyLines() {
 		row("copy", "%s", line)

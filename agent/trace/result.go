@@ -3,7 +3,6 @@
 package trace
 
 import (
-	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 )
@@ -64,23 +63,6 @@ func (r *Result) AddFault(d finding.Detail) {
 func (r *Result) AddWarning(d finding.Detail) {
 	r.Warnings = append(r.Warnings, d.String())
 	r.WarningDetails = append(r.WarningDetails, d)
-}
-
-// FaultProblems returns the faults for printing.
-func (r *Result) FaultProblems() []cli.Problem { return problemsOf(r.Faults, r.FaultDetails) }
-
-// WarningProblems returns the warnings for printing.
-func (r *Result) WarningProblems() []cli.Problem { return problemsOf(r.Warnings, r.WarningDetails) }
-
-func problemsOf(messages []string, details []finding.Detail) (all []cli.Problem) {
-	for i, message := range messages {
-		var d finding.Detail
-		if i < len(details) {
-			d = details[i]
-		}
-		all = append(all, cli.ProblemOfMessage(message, d))
-	}
-	return all
 }
 
 // In describes the port on which the traced frame arrives.

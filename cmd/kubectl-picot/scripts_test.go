@@ -59,7 +59,7 @@ func (c *cluster) testExitCode(t *testing.T) {
 		{"--exit-code -o json", `{"verdict": "dropped"}`, 2},
 		{"--exit-code", `{"verdict": "local", "out": {"endpoint": "default/port"}}`, 0},
 		{"--exit-code", `{"verdict": "local", "out": {"endpoint": "default/gone"}}`, 1}, // the reply cannot be traced
-		{"--exit-code", `{"verdict": "local", "out": {"endpoint": "default/gone"}, "faults": ["the port is down"]}`, 2},
+		{"--exit-code", `{"verdict": "local", "out": {"endpoint": "default/gone"}, "faults": ["the port is down"], "faultDetails": [{"cause": "the port is down"}]}`, 2},
 		{"--exit-code", `"no trace"`, 1},
 	} {
 		c.answerWith(t, json.RawMessage(x.answer))

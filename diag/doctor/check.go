@@ -13,6 +13,7 @@ import (
 func Evaluate(c *Config, f *Facts) Report {
 	r := Report{Node: c.Node}
 	var denied []string
+	var found finding.List
 	for _, x := range slices.Concat(kernelChecks(c, f), placeChecks(c, f), deviceChecks(c, f), functionChecks(c, f), routingChecks(c, f), agentChecks(c, f)) {
 		switch {
 		case x.fault.Code == "":
@@ -20,7 +21,7 @@ func Evaluate(c *Config, f *Facts) Report {
 		case x.denied && f.Host.Capabilities != nil: // the finding CapabilitiesMissing has the cause
 			denied = append(denied, x.Check)
 		default:
-			r.Findings = addOrMerge(r.Findings, x.fault)
+			found = append(found, x.fault)
 		}
 	}
 	if len(denied) > 0 {
@@ -30,23 +31,29 @@ func Evaluate(c *Config, f *Facts) Report {
 	for _, text := range f.Holders {
 		r.Checks = append(r.Checks, c.subject("kernel").row(Info, "processes", text))
 	}
-	r.Findings = append(r.Findings, f.Reported...).Sorted()
+	r.Findings = append(merged(found), f.Reported...).Sorted()
 	return r
 }
 
 // subject returns the subject of checks about the whole node.
 func (c *Config) subject(part string) subject { return subject{part, finding.Node(c.Node)} }
 
-// addOrMerge adds f to the list. If the list has a finding of the same code and object, that one gets f's cause and
-// remedy too. Lockdown, for example, fails several kernel tests, but is one fault.
-func addOrMerge(list finding.List, f finding.Finding) finding.List {
-	i := slices.IndexFunc(list, func(other finding.Finding) bool { return other.Code == f.Code && other.Object == f.Object })
-	if i < 0 {
-		return append(list, f)
-	}
-	list[i].Cause += "; " + f.Cause
-	if !strings.Contains(list[i].Remedy, f.Remedy) {
-		list[i].Remedy += "; " + f.Remedy
+// merged returns one finding for each code and object, with all their causes and each remedy once. Lockdown, for
+// example, fails several kernel tests, but is one fault.
+func merged(found finding.List) (list finding.List) {
+	for _, f := range found {
+		if len(list.WithCode(f.Code).About(f.Object)) > 0 {
+			continue
+		}
+		var causes, remedies []string
+		for _, same := range found.WithCode(f.Code).About(f.Object) {
+			causes = append(causes, same.Cause)
+			if same.Remedy != "" && !slices.Contains(remedies, same.Remedy) {
+				remedies = append(remedies, same.Remedy)
+			}
+		}
+		f.Cause, f.Remedy = strings.Join(causes, "; "), strings.Join(remedies, "; ")
+		list = append(list, f)
 	}
 	return list
 }

@@ -29,6 +29,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -71,8 +72,8 @@ type agent struct {
 func connect(ctx context.Context, o *options) (*cluster, error) {
 	c, err := connectAny(ctx, o)
 	if err == nil && len(c.agents) == 0 {
-		return nil, cli.Problem{
-			Text:   "this command needs picot's agents, but only the OVN gateway is installed",
+		return nil, model.Fault{
+			Cause:  "this command needs picot's agents, but only the OVN gateway is installed",
 			Remedy: "use status, show gateway or sysdump",
 		}
 	}
@@ -294,7 +295,7 @@ func (c *cluster) run(ctx context.Context, a agent, args ...string) ([]byte, err
 
 // noAnswer returns the error for a node that stays silent.
 func noAnswer(timeout time.Duration) error {
-	return cli.Problem{Text: fmt.Sprintf("no answer within %v", timeout), Remedy: "check the node with kubectl picot status"}
+	return model.Fault{Cause: fmt.Sprintf("no answer within %v", timeout), Remedy: "check the node with kubectl picot status"}
 }
 
 // answer is the output or error of a command on one node.

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/client"
 )
@@ -69,7 +70,7 @@ func TestTraceOfASilentNodeEndsWithOneError(t *testing.T) {
 	if err == nil || err.Error() != want {
 		t.Fatalf("got %v, want %q", err, want)
 	}
-	if cli.AsProblem(err).Remedy == "" {
+	if cli.AsFault(err).Remedy == "" {
 		t.Error("a terminal would not get the remedy on its own line")
 	}
 }
@@ -105,7 +106,7 @@ func TestALateResponseIsClosed(t *testing.T) {
 }
 
 func TestTheMessageOfAConditionIsPrintedWhole(t *testing.T) {
-	want := cli.Problem{Text: "spec.mac: it has none", Remedy: "give it portSecurity: None in spec.grants"}
+	want := model.Fault{Cause: "spec.mac: it has none", Remedy: "give it portSecurity: None in spec.grants"}
 	e := webEndpoint("node1")
 	e.Status.Conditions = []metav1.Condition{{Type: "Ready", Status: metav1.ConditionFalse, Message: want.Error()}}
 	f := &facts{}
@@ -116,7 +117,7 @@ func TestTheMessageOfAConditionIsPrintedWhole(t *testing.T) {
 	if len(found) != 1 || found[0].Cause != want.Error() {
 		t.Fatalf("want the whole message, got %+v", found)
 	}
-	if got := problemsOf(found)[0]; !strings.Contains(got.Text, want.Error()) || got.Remedy != "" {
+	if got := problemsOf(found)[0]; !strings.Contains(got.Cause, want.Error()) || got.Remedy != "" {
 		t.Errorf("the table has %#v", got)
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -32,7 +33,7 @@ type check struct {
 	name     string
 	detail   string // the value that the check measured, such as a round-trip time
 	problem  string // the reason why the check failed; empty if the check succeeded
-	causes   []cli.Problem
+	causes   []model.Fault
 	// transport is the transport that the sender's agent used for the other node, or empty if it is unknown or
 	// if both pods are on one node.
 	transport string
@@ -82,7 +83,7 @@ func (t *connectivity) conflicts(ctx context.Context) (checks []check) {
 	for _, e := range all.Items {
 		c := meta.FindStatusCondition(e.Status.Conditions, v1alpha1.ConditionConflict)
 		if string(e.Spec.Network) == t.network && c != nil && c.Status == metav1.ConditionTrue {
-			checks = append(checks, check{name: "addresses", causes: []cli.Problem{{Text: c.Message}},
+			checks = append(checks, check{name: "addresses", causes: []model.Fault{{Cause: c.Message}},
 				problem: fmt.Sprintf("NetworkEndpoint %s/%s has a duplicate address", e.Namespace, e.Name)})
 		}
 	}
@@ -132,7 +133,7 @@ func (t *connectivity) between(ctx context.Context, from, to, other *testPod) (c
 			c.transport = ""
 			if r.Error != "" {
 				const remedy = "check their IDs with kubectl get pnet, and report it with kubectl picot sysdump"
-				c.causes = []cli.Problem{{Text: "two networks are not kept apart, or the pod cannot send", Remedy: remedy}}
+				c.causes = []model.Fault{{Cause: "two networks are not kept apart, or the pod cannot send", Remedy: remedy}}
 			}
 		case r.Error != "":
 			c.causes = t.why(ctx, from, to, r)
@@ -163,7 +164,7 @@ const probesWithin = 20 * time.Second
 
 // why returns the likely cause of a failed connectivity check. It combines traces of the test
 // packet and its reply, the results of the agents' probes, and the agents' drop counters.
-func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reach) []cli.Problem {
+func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reach) []model.Fault {
 	var extra []string
 	switch r.Check {
 	case "tcp", "udp":
@@ -179,8 +180,8 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 		j := t.journeyOf(ctx, from.endpoint, there)
 		found := len(j.causes()) > 0
 		if !found && r.Lossy && from.node != to.node {
-			return []cli.Problem{{
-				Text:   "both nodes forward such packets, so the underlay loses some, or an agent gets too little CPU time",
+			return []model.Fault{{
+				Cause:  "both nodes forward such packets, so the underlay loses some, or an agent gets too little CPU time",
 				Remedy: "kubectl picot status lists the agents' drops",
 			}}
 		}
@@ -189,7 +190,7 @@ func (t *connectivity) why(ctx context.Context, from, to *testPod, r status.Reac
 			result := j.result()
 			causes := result.answer
 			for _, line := range result.drops {
-				causes = append(causes, cli.Problem{Text: line})
+				causes = append(causes, model.Fault{Cause: line})
 			}
 			for _, p := range slices.Concat(t.onNode(ctx, from.node), t.onNode(ctx, to.node)) {
 				causes = appendUnique(causes, p)
@@ -210,12 +211,12 @@ func (t *connectivity) knownFaults(ctx context.Context, tested *cluster) (checks
 	t.progress("asking the agents ...")
 	var losses collected
 	for _, a := range tested.everywhere(ctx, "show", "status", "-o", "json") {
-		fail := func(to, problem string, causes ...cli.Problem) {
+		fail := func(to, problem string, causes ...model.Fault) {
 			checks = append(checks, check{from: a.node, to: to, name: "agent", problem: problem, causes: ofAgent(a.node, causes...)})
 		}
 		var s status.Status
 		if err := a.decode(&s); err != nil {
-			fail("", "it does not answer", cli.AsProblem(err))
+			fail("", "it does not answer", cli.AsFault(err))
 			continue
 		}
 		t.fitMTU(s.Nodes)
@@ -224,7 +225,7 @@ func (t *connectivity) knownFaults(ctx context.Context, tested *cluster) (checks
 		}
 		for _, n := range s.Nodes {
 			if s.Ready && n.Error != "" && slices.Contains(t.nodes, n.Node) {
-				fail(n.Node, "its packets do not reach "+n.Node, cli.ProblemOfMessage(n.Error, n.ErrorDetail))
+				fail(n.Node, "its packets do not reach "+n.Node, n.ErrorDetail.Fault())
 			}
 		}
 		losses.add(a.node, lossesAmong(t.nodes, &s)...)
@@ -249,33 +250,33 @@ func lossChecks(losses *collected) (checks []check) {
 }
 
 // onNode returns the problems that a node's agent reports.
-func (t *connectivity) onNode(ctx context.Context, node string) []cli.Problem {
+func (t *connectivity) onNode(ctx context.Context, node string) []model.Fault {
 	s, err := t.statusOf(ctx, node)
 	if err != nil {
-		return ofAgent(node, cli.AsProblem(err))
+		return ofAgent(node, cli.AsFault(err))
 	}
 	return ofAgent(node, asProblems(s.Findings.AtLeast(finding.Problem))...)
 }
 
 // ofAgent returns the problems with the name of the agent that has them.
-func ofAgent(node string, problems ...cli.Problem) (all []cli.Problem) {
+func ofAgent(node string, problems ...model.Fault) (all []model.Fault) {
 	for _, p := range problems {
-		p.Text = "agent on " + node + ": " + p.Text
+		p.Cause = "agent on " + node + ": " + p.Cause
 		all = append(all, p)
 	}
 	return all
 }
 
-func asProblems(list finding.List) (all []cli.Problem) {
+func asProblems(list finding.List) (all []model.Fault) {
 	for _, f := range list {
-		all = append(all, cli.ProblemOf(f))
+		all = append(all, cli.FaultOf(f))
 	}
 	return all
 }
 
-func causedBy(err error) []cli.Problem { return []cli.Problem{cli.AsProblem(err)} }
+func causedBy(err error) []model.Fault { return []model.Fault{cli.AsFault(err)} }
 
-func oneLineEach(problems []cli.Problem) (lines []string) {
+func oneLineEach(problems []model.Fault) (lines []string) {
 	for _, p := range problems {
 		lines = append(lines, p.Error())
 	}
@@ -338,13 +339,13 @@ func printChecks(out io.Writer, checks []check) error {
 		f.name = strings.Join(f.names, ", ")
 		fmt.Fprintf(out, "\nFAIL %s\n", f.title())
 		for _, text := range f.problems {
-			fmt.Fprint(out, cli.Problem{Text: text}.Format("  "))
+			fmt.Fprint(out, cli.FormatFault("  ", model.Fault{Cause: text}))
 		}
 		if len(f.causes) == 0 {
 			fmt.Fprintln(out, "  cause: see above; the agent of that node reports no problem")
 		}
 		for _, p := range f.causes {
-			fmt.Fprint(out, p.Format("  cause: "))
+			fmt.Fprint(out, cli.FormatFault("  cause: ", p))
 		}
 	}
 	fmt.Fprintf(out, "\n%d checks, %d failed\n", len(checks), failed)

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 )
 
 // The connectivity report has a row for each pair of nodes and IP family, and prints the cause of each failure. The
@@ -23,11 +23,11 @@ func TestFailedChecksHaveTheirCause(t *testing.T) {
 		{from: "node1", to: "node2", family: "IPv6", name: "ping", detail: "60µs"},
 	}
 	bad := append(good,
-		check{from: "node1", to: "node2", family: "IPv6", name: "mtu", problem: "no answer to packets of 1446 bytes", causes: []cli.Problem{{Text: "the MTU of the underlay"}}},
-		check{from: "node3", to: "node3", name: "start", problem: "the pod is Pending", causes: []cli.Problem{{Text: "no agent"}}},
-		check{from: "node2", to: "node1", family: "IPv4", name: "ping", problem: "no answer", causes: []cli.Problem{{Text: "a firewall"}}},
-		check{from: "node2", to: "node1", family: "IPv4", name: "tcp", problem: "no answer", causes: []cli.Problem{{Text: "a firewall"}}},
-		check{from: "node2", to: "node1", family: "IPv4", name: "udp", problem: "no answer", causes: []cli.Problem{{Text: "another"}}})
+		check{from: "node1", to: "node2", family: "IPv6", name: "mtu", problem: "no answer to packets of 1446 bytes", causes: []model.Fault{{Cause: "the MTU of the underlay"}}},
+		check{from: "node3", to: "node3", name: "start", problem: "the pod is Pending", causes: []model.Fault{{Cause: "no agent"}}},
+		check{from: "node2", to: "node1", family: "IPv4", name: "ping", problem: "no answer", causes: []model.Fault{{Cause: "a firewall"}}},
+		check{from: "node2", to: "node1", family: "IPv4", name: "tcp", problem: "no answer", causes: []model.Fault{{Cause: "a firewall"}}},
+		check{from: "node2", to: "node1", family: "IPv4", name: "udp", problem: "no answer", causes: []model.Fault{{Cause: "another"}}})
 	for name, x := range map[string]struct {
 		checks   []check
 		failures int

@@ -175,18 +175,18 @@ func (c *collected) mergePaths() (all []reported) {
 const maxOfCode = 5
 
 // problemsOf returns the findings as the table output has them. Nodes with the same finding share an entry.
-func problemsOf(findings []reported) (all []cli.Problem) {
+func problemsOf(findings []reported) (all []model.Fault) {
 	nodes := map[finding.Finding][]string{}
 	indexOf := map[finding.Finding]int{}
 	count := map[finding.Code]int{}
 	for _, x := range findings {
 		byOthers := slices.ContainsFunc(x.ReportedBy, func(by string) bool { return finding.Node(by) != x.Object })
 		shares := x.Object.Kind == "Node" && (!byOthers || x.Code == finding.NodeDown)
-		fault := finding.Finding{Code: x.Code, Cause: x.FullCause(), Remedy: x.Remedy}
+		fault := finding.Finding{Code: x.Code, Cause: x.Disclosed().Cause, Remedy: x.Remedy}
 		if shares && nodes[fault] != nil {
 			nodes[fault] = append(nodes[fault], x.Object.Name)
 			x.Object.Name = someOf(nodes[fault])
-			all[indexOf[fault]] = cli.ProblemOf(x.Finding)
+			all[indexOf[fault]] = cli.FaultOf(x.Finding)
 			continue
 		}
 		count[x.Code]++
@@ -197,15 +197,15 @@ func problemsOf(findings []reported) (all []cli.Problem) {
 			nodes[fault] = []string{x.Object.Name}
 			indexOf[fault] = len(all)
 		}
-		p := cli.ProblemOf(x.Finding)
+		p := cli.FaultOf(x.Finding)
 		if byOthers {
-			p.Text = someOf(x.ReportedBy) + ": " + p.Text
+			p.Cause = someOf(x.ReportedBy) + ": " + p.Cause
 		}
 		all = append(all, p)
 	}
 	for _, code := range slices.Sorted(maps.Keys(count)) {
 		if more := count[code] - maxOfCode; more > 0 {
-			all = append(all, cli.Problem{Text: fmt.Sprintf("%d more are in -o json [%s]", more, code)})
+			all = append(all, model.Fault{Cause: fmt.Sprintf("%d more are in -o json [%s]", more, code)})
 		}
 	}
 	return all

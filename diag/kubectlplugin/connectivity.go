@@ -94,8 +94,8 @@ func (t *connectivity) useNamespace(ctx context.Context, id string) error {
 				return fmt.Errorf("--namespace: %w", err)
 			}
 			if !admits(n, ns.Labels) {
-				return cli.Problem{
-					Text:   fmt.Sprintf("the namespaceSelector of Network %s does not select namespace %s", n.Name, ns.Name),
+				return model.Fault{
+					Cause:  fmt.Sprintf("the namespaceSelector of Network %s does not select namespace %s", n.Name, ns.Name),
 					Remedy: "choose another with --namespace",
 				}
 			}
@@ -208,8 +208,8 @@ func (t *connectivity) attachByMultus(ctx context.Context, pod *corev1.Pod, netw
 	case err == nil, apierrors.IsAlreadyExists(err):
 		return nil
 	case apierrors.IsNotFound(err):
-		return cli.Problem{
-			Text:   fmt.Sprintf("create NetworkAttachmentDefinition: %v", err),
+		return model.Fault{
+			Cause:  fmt.Sprintf("create NetworkAttachmentDefinition: %v", err),
 			Remedy: "check that Multus is installed",
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 )
 
 // agentPod returns the pod of an agent, whose image the test pods run too. As a side effect it records whether
@@ -22,8 +22,8 @@ func (t *connectivity) agentPod(ctx context.Context) (*corev1.Pod, error) {
 		return nil, err
 	}
 	if slices.Contains(p.Spec.Containers[0].Args, "--cni=false") {
-		return nil, cli.Problem{
-			Text:   "this command starts pods, but picot was installed with cni.enabled=false",
+		return nil, model.Fault{
+			Cause:  "this command starts pods, but picot was installed with cni.enabled=false",
 			Remedy: "use kubectl picot status and trace instead",
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 )
 
@@ -21,7 +22,7 @@ func (c *cluster) selectWorkload(ctx context.Context, f *status.Filter, text str
 	}
 	asked, err := parseObserved(text, c.namespace)
 	if err != nil {
-		return fmt.Errorf("--pod: %w", err)
+		return cli.ErrorIn(err, "--pod")
 	}
 	if f.Namespace != "" && f.Namespace != asked.namespace {
 		return fmt.Errorf("--pod %s is in namespace %s, but --namespace is %s: give only one namespace", text, asked.namespace, f.Namespace)

@@ -17,6 +17,7 @@ import (
 
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 )
 
 // These limits keep a typing error from flooding a cluster with pods or traffic.
@@ -124,7 +125,7 @@ func (p *perf) startPairs(ctx context.Context) (err error) {
 	}
 	if faults, _ := p.knownFaults(ctx, p.cluster); len(faults) > 0 {
 		// The first cause is enough: the connectivity test lists all.
-		cause := cmp.Or(append(faults[0].causes, cli.Problem{Text: faults[0].problem})...)
+		cause := cmp.Or(append(faults[0].causes, model.Fault{Cause: faults[0].problem})...)
 		cause.Remedy = cmp.Or(cause.Remedy, "fix that") + ", or choose other nodes with --nodes"
 		return cause
 	}
@@ -141,8 +142,8 @@ func (p *perf) startPairs(ctx context.Context) (err error) {
 	for _, pod := range p.pods {
 		if pod.problem != "" {
 			cause := cmp.Or(p.onNode(ctx, pod.node)...)
-			return cli.Problem{
-				Text:   strings.TrimSuffix(fmt.Sprintf("start %s on %s: %s; %s", pod.name, pod.node, pod.problem, cause.Text), "; "),
+			return model.Fault{
+				Cause:  strings.TrimSuffix(fmt.Sprintf("start %s on %s: %s; %s", pod.name, pod.node, pod.problem, cause.Cause), "; "),
 				Remedy: cmp.Or(cause.Remedy, "check that the node has room for the pods, or raise --timeout"),
 			}
 		}

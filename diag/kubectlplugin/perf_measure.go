@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 )
 
@@ -183,7 +184,7 @@ func (p *perf) readAgents(ctx context.Context, m *status.Measurement) ([]status.
 	all := make([]status.Status, len(carriers.agents))
 	for i, a := range carriers.everywhere(ctx, "show", "status", "-o", "json") {
 		if err := a.decode(&all[i]); err != nil {
-			return nil, fmt.Errorf("%w on %s: %w", errReadAgent, a.node, err)
+			return nil, cli.ErrorIn(err, "%w on %s", errReadAgent, a.node)
 		}
 	}
 	return all, nil

@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 )
 
 // printPerf prints a row for each measurement, followed by the reasons of the drops, the failures and the notes.
@@ -20,7 +21,7 @@ func printPerf(out io.Writer, r status.Perf) error {
 	if len(r.Measurements) == 0 {
 		return nil
 	}
-	var details []cli.Problem
+	var details []model.Fault
 	w := cli.NewTable(out)
 	fmt.Fprintln(w, "FROM\tTO\tTEST\tNETWORK\tFAMILY\tRESULT\tBUSIEST WORKER\tDROPS")
 	for _, m := range r.Measurements {
@@ -31,10 +32,10 @@ func printPerf(out io.Writer, r status.Perf) error {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.From, m.To, m.Test, m.Network, cmp.Or(m.Family, "-"), resultText(&m), load)
 		if dropped > 0 {
-			details = append(details, cli.Problem{Text: "drops of " + measurementTitle(&m) + ": " + reasons})
+			details = append(details, model.Fault{Cause: "drops of " + measurementTitle(&m) + ": " + reasons})
 		}
 		if m.Error != "" {
-			details = append(details, cli.Problem{Text: "FAIL " + measurementTitle(&m) + ": " + m.Error, Remedy: perfRemedy(m.Network)})
+			details = append(details, model.Fault{Cause: "FAIL " + measurementTitle(&m) + ": " + m.Error, Remedy: perfRemedy(m.Network)})
 		}
 	}
 	if err := w.Flush(); err != nil {
@@ -43,10 +44,10 @@ func printPerf(out io.Writer, r status.Perf) error {
 	fmt.Fprintf(out, "\nmeasured with --pairs %d --streams %d --duration %gs\n", r.Pairs, r.Streams, r.Seconds)
 	fmt.Fprintln(out, "packets have 64 bytes; DROPS omits those lost in the underlay or at a slow receiver's socket")
 	for _, note := range r.Notes {
-		details = append(details, cli.Problem{Text: note})
+		details = append(details, model.Fault{Cause: note})
 	}
 	for _, p := range details {
-		fmt.Fprint(out, p.Format(""))
+		fmt.Fprint(out, cli.FormatFault("", p))
 	}
 	return nil
 }

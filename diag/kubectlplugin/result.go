@@ -10,8 +10,8 @@ import (
 
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -27,7 +27,7 @@ type journey struct {
 	// thereErr and backErr are the reasons why a trace is missing or incomplete.
 	thereErr, backErr error
 	// beyond is set if the packet is not addressed to the receiver, but the trace ends there.
-	beyond cli.Problem
+	beyond model.Fault
 }
 
 // journeyOf follows a packet through the routers, after its traces in the first network. It then traces the reply, if
@@ -65,16 +65,17 @@ func (c *cluster) journeyOf(ctx context.Context, from v1alpha1.NetworkEndpoint, 
 }
 
 // causes returns the known reasons why the packet or its reply does not arrive.
-func (j *journey) causes() (all []cli.Problem) {
+func (j *journey) causes() (all []model.Fault) {
 	add := func(results []trace.Result, subject string) {
 		for _, r := range results {
-			for _, p := range r.FaultProblems() {
-				p.Text += " (seen on node " + r.Node + ")"
+			for _, d := range r.FaultDetails {
+				p := d.Fault()
+				p.Cause += " (seen on node " + r.Node + ")"
 				all = appendUnique(all, p)
 			}
 			if r.Verdict == "dropped" {
 				p := whyDropped(&r)
-				p.Text = fmt.Sprintf("node %s drops %s as %s: %s", r.Node, subject, r.Reason, p.Text)
+				p.Cause = fmt.Sprintf("node %s drops %s as %s: %s", r.Node, subject, r.Reason, p.Cause)
 				all = append(all, p)
 			}
 		}
@@ -87,20 +88,20 @@ func (j *journey) causes() (all []cli.Problem) {
 }
 
 // whyDropped returns the most specific cause of a drop that a trace has, with its remedy.
-func whyDropped(r *trace.Result) cli.Problem {
+func whyDropped(r *trace.Result) model.Fault {
 	if r.Cause != "" {
-		return cli.Problem{Text: r.Cause, Remedy: r.Remedy}
+		return model.Fault{Cause: r.Cause, Remedy: r.Remedy}
 	}
 	i := slices.IndexFunc(r.Rules, func(d trace.Decision) bool { return !d.Allowed })
 	if i >= 0 {
-		return cli.Problem{Text: r.Rules[i].Text}
+		return model.Fault{Cause: r.Rules[i].Text}
 	}
-	return cli.Problem{Text: r.Meaning, Remedy: "check " + r.Check}
+	return model.Fault{Cause: r.Meaning, Remedy: "check " + r.Check}
 }
 
 // conclusion holds the results of a trace.
 type conclusion struct {
-	answer []cli.Problem // the causes of a failure, or else the receiver and what to check inside the pods
+	answer []model.Fault // the causes of a failure, or else the receiver and what to check inside the pods
 	drops  []string      // the drops of the last minute on the path, including those of other flows
 }
 
@@ -113,7 +114,7 @@ func (j *journey) result() conclusion {
 		if last.Verdict == "consumed" {
 			text = fmt.Sprintf("node %s consumes it as %s: %s", last.Node, last.Reason, last.Meaning)
 		}
-		return conclusion{answer: []cli.Problem{{Text: text}}}
+		return conclusion{answer: []model.Fault{{Cause: text}}}
 	}
 	// These are the two pods' counters of the last minute, or nil if a trace has none.
 	var sender, receiver *status.Recent
@@ -148,16 +149,16 @@ func (j *journey) result() conclusion {
 	if len(causes) > 0 {
 		return conclusion{causes, drops}
 	}
-	answer := []cli.Problem{{Text: "picot would deliver it to " + j.receiver + ", where picot's part ends"}}
-	if j.beyond.Text != "" {
-		answer = []cli.Problem{{Text: "picot would deliver it to " + j.receiver + ", where the trace ends"}, j.beyond}
+	answer := []model.Fault{{Cause: "picot would deliver it to " + j.receiver + ", where picot's part ends"}}
+	if j.beyond.Cause != "" {
+		answer = []model.Fault{{Cause: "picot would deliver it to " + j.receiver + ", where the trace ends"}, j.beyond}
 	}
 	if len(drops) > 0 {
-		answer = append(answer, cli.Problem{Text: "picot has dropped other frames at the same ports or uplinks; they may be unrelated"})
+		answer = append(answer, model.Fault{Cause: "picot has dropped other frames at the same ports or uplinks; they may be unrelated"})
 	}
 	if denied > 0 {
-		answer = append(answer, cli.Problem{
-			Text:   fmt.Sprintf("the rules allow this flow, but denied other frames at its ports or uplinks (%d in the last minute)", denied),
+		answer = append(answer, model.Fault{
+			Cause:  fmt.Sprintf("the rules allow this flow, but denied other frames at its ports or uplinks (%d in the last minute)", denied),
 			Remedy: "if yours fails, trace it with its --proto and --dport",
 		})
 	}
@@ -168,7 +169,7 @@ func (j *journey) result() conclusion {
 	if j.there[0].In.MayForward {
 		sender = nil
 	}
-	if j.beyond.Text != "" || (last.Out != nil && last.Out.MayForward) {
+	if j.beyond.Cause != "" || (last.Out != nil && last.Out.MayForward) {
 		receiver = nil
 	}
 	return conclusion{append(answer, j.nextCheck(sender, receiver)...), drops}
@@ -176,12 +177,12 @@ func (j *journey) result() conclusion {
 
 // warnings returns the first problem of the underlay that may affect the packet or its reply. It is a more likely cause
 // than the pods.
-func (j *journey) warnings() []cli.Problem {
+func (j *journey) warnings() []model.Fault {
 	for _, r := range slices.Concat(j.there, j.back) {
-		if len(r.Warnings) > 0 {
-			p := r.WarningProblems()[0]
-			p.Text = "the underlay may lose it: " + p.Text + " (seen on node " + r.Node + ")"
-			return []cli.Problem{p}
+		if len(r.WarningDetails) > 0 {
+			p := r.WarningDetails[0].Fault().In("the underlay may lose it")
+			p.Cause += " (seen on node " + r.Node + ")"
+			return []model.Fault{p}
 		}
 	}
 	return nil
@@ -189,25 +190,25 @@ func (j *journey) warnings() []cli.Problem {
 
 // nextCheck says where to look if a packet that picot would deliver does not arrive. sender and receiver are the two
 // pods' counters, and may be nil.
-func (j *journey) nextCheck(sender, receiver *status.Recent) []cli.Problem {
+func (j *journey) nextCheck(sender, receiver *status.Recent) []model.Fault {
 	const inside = "addresses, routes and firewall inside that pod"
 	switch {
 	case j.receiver == theLAN:
-		return []cli.Problem{{
-			Text:   "picot does not know the LAN's hosts or their MACs",
+		return []model.Fault{{
+			Cause:  "picot does not know the LAN's hosts or their MACs",
 			Remedy: "if it does not arrive, check the sender's routes, the switch and the host",
 		}}
 	case sender != nil && sender.Forwarded == 0 && len(sender.Dropped) == 0:
-		return []cli.Problem{{Text: j.sender + " sent no packet in the last minute", Remedy: "if it tried to, check " + inside}}
+		return []model.Fault{{Cause: j.sender + " sent no packet in the last minute", Remedy: "if it tried to, check " + inside}}
 	case receiver != nil && receiver.Forwarded*silentRatio < receiver.Delivered && len(receiver.Dropped) == 0:
-		return []cli.Problem{{
-			Text:   fmt.Sprintf("%s got %d frames in the last minute and sent %d", j.receiver, receiver.Delivered, receiver.Forwarded),
+		return []model.Fault{{
+			Cause:  fmt.Sprintf("%s got %d frames in the last minute and sent %d", j.receiver, receiver.Delivered, receiver.Forwarded),
 			Remedy: "if it should answer, check " + inside,
 		}}
-	case j.beyond.Text != "":
+	case j.beyond.Cause != "":
 		return nil
 	}
-	return []cli.Problem{{Text: "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames"}}
+	return []model.Fault{{Cause: "if it does not arrive, check addresses, routes and firewalls inside both pods; kubectl picot pcap shows their frames"}}
 }
 
 // deniedByRules reports whether policies or isolation rules caused a drop. The trace has checked those rules for

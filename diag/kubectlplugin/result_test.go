@@ -45,7 +45,7 @@ func TestResultOfATrace(t *testing.T) {
 			j.there = []trace.Result{{Node: "node1", Verdict: "dropped", Reason: "spoofed_ip", Meaning: "a or b", Check: "c and d", Cause: "a", Remedy: "do c"}}
 		}, `^node node1 drops it as spoofed_ip: a: do c$`},
 		{"stale neighbour", func(j *journey) {
-			j.there[0].Faults = []string{"no answer"}
+			j.there[0].AddFault(finding.Detail{Cause: "no answer"})
 			j.there[1].LastMinute[0].Dropped = map[string]uint64{"outer_wrong_mac": 9}
 		}, `^no answer \(seen on node node1\)\nnode node2 counted in the last minute, from uplink eth0: 9 dropped as outer_wrong_mac$`},
 		{"port security", func(j *journey) { j.there[0].LastMinute[0].Dropped = map[string]uint64{"spoofed_ip": 4} }, `^picot would deliver it .*has dropped other frames.*from pod web: 4 dropped as spoofed_ip`},
@@ -58,9 +58,6 @@ func TestResultOfATrace(t *testing.T) {
 			j.back = []trace.Result{{Node: "node2", Verdict: "remote"}}
 			j.back[0].AddFault(finding.Detail{Object: finding.Node("node1"), Cause: "it loses 10%", Remedy: "check the cables"})
 		}, `^Node node1: it loses 10% \(seen on node node2\): check the cables$`},
-		{"an agent that sends only the message", func(j *journey) {
-			j.there[0].Faults = []string{"Node node2: it loses 10%: check the cables"}
-		}, `^Node node2: it loses 10%: check the cables \(seen on node node1\)$`},
 		{"a fault of other flows", func(j *journey) {
 			j.there[1].LastMinute[1].Forwarded = 1
 			j.there[0].AddWarning(finding.Detail{Object: finding.Node("node2"), Cause: "one path is bad", Remedy: "check the links"})
@@ -119,7 +116,7 @@ func TestATraceBeginsWithItsAnswerAndFitsAScreen(t *testing.T) {
 		if !strings.Contains(text, rule) {
 			t.Errorf("%s: the screen lacks the rule:\n%s", x.name, text)
 		}
-		for _, want := range slices.Concat([]string{found.answer[0].Text}, found.drops, []string{"== node2\nVERDICT"}) {
+		for _, want := range slices.Concat([]string{found.answer[0].Cause}, found.drops, []string{"== node2\nVERDICT"}) {
 			if !strings.Contains(long.String(), want) {
 				t.Errorf("%s: -v lacks %q", x.name, want)
 			}

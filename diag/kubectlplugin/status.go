@@ -90,11 +90,11 @@ func awaitReport(ctx context.Context, o *options, wait time.Duration) (*report, 
 const maxListed = 10
 
 // firstLines shortens a list to maxListed, and adds a line that counts the rest.
-func firstLines(list []cli.Problem) []cli.Problem {
+func firstLines(list []model.Fault) []model.Fault {
 	if len(list) <= maxListed {
 		return list
 	}
-	return append(list[:maxListed], cli.Problem{Text: fmt.Sprintf("%d more are in -o json", len(list)-maxListed)})
+	return append(list[:maxListed], model.Fault{Cause: fmt.Sprintf("%d more are in -o json", len(list)-maxListed)})
 }
 
 // maxRows is the number of nodes up to which each has its own row.
@@ -156,20 +156,20 @@ func (r *report) print(out io.Writer) error {
 	if r.Gateways.All > 0 {
 		fmt.Fprintf(out, "OVN gateways: %d, %d ready\n", r.Gateways.All, r.Gateways.Ready)
 	}
-	var drops []cli.Problem
+	var drops []model.Fault
 	for _, d := range r.Drops {
-		drops = append(drops, cli.Problem{Text: fmt.Sprintf("%s: from %s: %s", d.Node, d.From, d.Drop)})
+		drops = append(drops, model.Fault{Cause: fmt.Sprintf("%s: from %s: %s", d.Node, d.From, d.Drop)})
 	}
-	var failed []cli.Problem
+	var failed []model.Fault
 	for _, x := range r.Failed {
-		failed = append(failed, cli.Problem{Text: fmt.Sprintf("%s: restarts since boot: %s", x.Node, x.Restarts)})
+		failed = append(failed, model.Fault{Cause: fmt.Sprintf("%s: restarts since boot: %s", x.Node, x.Restarts)})
 	}
-	section := func(title string, list []cli.Problem) {
+	section := func(title string, list []model.Fault) {
 		if len(list) > 0 {
 			fmt.Fprintf(out, "\n%s:\n", title)
 		}
 		for _, p := range list {
-			fmt.Fprint(out, p.Format("  "))
+			fmt.Fprint(out, cli.FormatFault("  ", p))
 		}
 	}
 	var problems, workloads, notes []reported

@@ -15,7 +15,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/lease"
 )
@@ -108,8 +108,8 @@ func (r clockReader) WrappedRoundTripper() http.RoundTripper { return r.next }
 func (c *cluster) nodeLeases(ctx context.Context) (map[string]coordinationv1.Lease, error) {
 	list, err := c.api.Leases(v1alpha1.NodesNamespace).List(ctx, metav1.ListOptions{})
 	if apierrors.IsForbidden(err) {
-		return nil, cli.Problem{
-			Text:   fmt.Sprintf("list the nodes' Leases: %v", err),
+		return nil, model.Fault{
+			Cause:  fmt.Sprintf("list the nodes' Leases: %v", err),
 			Remedy: "ask for the ClusterRole picot-status",
 		}
 	}

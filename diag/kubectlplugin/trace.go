@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/agent/trace"
 	"picot.dev/picot/diag/flags"
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -86,8 +87,8 @@ func checkRequest(r trace.Request, target string) error {
 	r.Dst = "namespace/receiver"
 	if looksLikeAddress(target) {
 		if _, err := netip.ParseAddr(target); err != nil {
-			return cli.Problem{
-				Text:   fmt.Sprintf("%q is not an IP address", target),
+			return model.Fault{
+				Cause:  fmt.Sprintf("%q is not an IP address", target),
 				Remedy: "write it like 10.0.0.5 or fd00:10::5, and give a port with --dport",
 			}
 		}
@@ -121,20 +122,22 @@ func (c *cluster) trace(cmd *cobra.Command, e *traceEndpoints, args []string, ou
 		j = c.journeyOf(cmd.Context(), e.from, results, args...)
 		err = j.thereErr
 	}
-	found := conclusion{answer: []cli.Problem{{Text: "unknown, because the receiver's node could not trace the packet"}}}
+	found := conclusion{answer: []model.Fault{{Cause: "unknown, because the receiver's node could not trace the packet"}}}
 	if err == nil {
 		found = j.result()
 		err = e.checkReached(j)
 	} else {
 		for _, r := range j.there {
-			found.answer = append(found.answer, r.FaultProblems()...)
+			for _, d := range r.FaultDetails {
+				found.answer = append(found.answer, d.Fault())
+			}
 		}
 	}
 	text := func(w io.Writer) error { return printTrace(w, found, e.rows, j.there, verbose) }
 	err = errors.Join(output.Print(cmd.OutOrStdout(), documentOf(e, j, found, err), text), err)
 	err = cmp.Or(err, flags.TraceOutcome(cmd.Flags(), slices.Concat(j.there, j.back)...))
 	if wanted, _ := cmd.Flags().GetBool("exit-code"); wanted && err == nil && j.backErr != nil {
-		return fmt.Errorf("trace the reply: %w", j.backErr) // the status 0 would promise that the reply passes
+		return cli.ErrorIn(j.backErr, "trace the reply") // the status 0 would promise that the reply passes
 	}
 	return err
 }
@@ -146,7 +149,7 @@ func printTrace(w io.Writer, found conclusion, chosen cli.Rows, results []trace.
 	var rows cli.Rows
 	label := "result:"
 	for _, p := range found.answer {
-		rows.AddProblem(label, p)
+		rows.AddFault(label, p)
 		label = ""
 	}
 	rows = append(rows, chosen...)
@@ -206,7 +209,7 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 	if r.Out.UDP == nil {
 		uplink, err = c.uplink(ctx, r.Out.Node)
 		if err != nil {
-			return results, fmt.Errorf("node %s: %w", r.Out.Node, err)
+			return results, cli.ErrorIn(err, "node %s", r.Out.Node)
 		}
 	}
 	args := []string{
@@ -227,7 +230,7 @@ func (c *cluster) follow(ctx context.Context, from v1alpha1.NetworkEndpoint, to 
 func (c *cluster) traceOn(ctx context.Context, node string, args ...string) (trace.Result, error) {
 	r, err := ask[trace.Result](ctx, c, node, append([]string{"trace", "-o", "json"}, args...)...)
 	if err != nil {
-		return r, fmt.Errorf("node %s: %w", node, err)
+		return r, cli.ErrorIn(err, "node %s", node)
 	}
 	return r, nil
 }

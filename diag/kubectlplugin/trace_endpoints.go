@@ -18,6 +18,7 @@ import (
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 )
@@ -39,8 +40,8 @@ type traceEndpoints struct {
 // has no protocol or port, chooseEndpoints sets those of the Service in the request.
 func (c *cluster) chooseEndpoints(ctx context.Context, source, target, network string, r *trace.Request) (*traceEndpoints, error) {
 	if looksLikeAddress(source) {
-		return nil, cli.Problem{
-			Text:   fmt.Sprintf("the sender %s is an address", source),
+		return nil, model.Fault{
+			Cause:  fmt.Sprintf("the sender %s is an address", source),
 			Remedy: "name its pod or endpoint, which kubectl get nep -A lists",
 		}
 	}
@@ -144,8 +145,8 @@ func (w *workload) endpointIn(network string) (v1alpha1.NetworkEndpoint, error) 
 		return v1alpha1.NetworkEndpoint{}, err
 	}
 	if networks := networksOf(list); len(networks) > 1 {
-		return v1alpha1.NetworkEndpoint{}, cli.Problem{
-			Text:   fmt.Sprintf("%s is in the networks %s", w, finding.Names(networks, maxNetworks)),
+		return v1alpha1.NetworkEndpoint{}, model.Fault{
+			Cause:  fmt.Sprintf("%s is in the networks %s", w, finding.Names(networks, maxNetworks)),
 			Remedy: "choose one with --network",
 		}
 	}
@@ -163,8 +164,8 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 	if err != nil {
 		return nil, nil, "", err
 	}
-	err = cli.Problem{
-		Text:   fmt.Sprintf("%s and %s have no network in common", sender, receiver),
+	err = model.Fault{
+		Cause:  fmt.Sprintf("%s and %s have no network in common", sender, receiver),
 		Remedy: "to connect them, add a router and routes; or give the receiver's address (kubectl get nep)",
 	}
 	for _, s := range senders {
@@ -175,8 +176,8 @@ func pair(sender, receiver *workload, network, src string) (from, to *v1alpha1.N
 			case holderOf(&s) == holderOf(&r):
 				err = fmt.Errorf("both ends are %s: name another sender or receiver", holderOf(&s))
 			case address == "":
-				err = cli.Problem{
-					Text:   fmt.Sprintf("%s has no suitable address in network %q", receiver, r.Spec.Network),
+				err = model.Fault{
+					Cause:  fmt.Sprintf("%s has no suitable address in network %q", receiver, r.Spec.Network),
 					Remedy: "give an address instead of its name",
 				}
 			default:

@@ -41,7 +41,7 @@ type crossing struct {
 	arrivals    []arrival   // the endpoints that have got the packet, in order
 	masqueraded []arrival   // the arrivals at routers that have changed its source
 	unread      error       // the reason why the last endpoint is not in arrivals
-	beyond      cli.Problem // set if the packet is not addressed to the pod at which the trace ends
+	beyond      model.Fault // set if the packet is not addressed to the pod at which the trace ends
 }
 
 func (x *crossing) last() *trace.Result { return &x.results[len(x.results)-1] }
@@ -109,13 +109,13 @@ func (c *cluster) passOn(ctx context.Context, x *crossing, here arrival) ([]trac
 	step, next, err := c.askRouter(ctx, here)
 	switch {
 	case err != nil:
-		x.beyond = cli.AsProblem(fmt.Errorf("the trace cannot follow it through that pod: %w", err))
+		x.beyond = cli.AsFault(err).In("the trace cannot follow it through that pod")
 		return nil, nil
 	case step == nil && isLinkLocal(r.Dst):
 		return nil, nil // the next hop of such an address serves it, as a metadata service does
 	case step == nil:
-		x.beyond = cli.Problem{
-			Text:   fmt.Sprintf("picot does not know %s as an address of the receiver, and cannot see whether it forwards the packet", r.Dst),
+		x.beyond = model.Fault{
+			Cause:  fmt.Sprintf("picot does not know %s as an address of the receiver, and cannot see whether it forwards the packet", r.Dst),
 			Remedy: "if it does not arrive, check forwarding, routes and firewall in the receiver",
 		}
 		return nil, nil
@@ -134,8 +134,8 @@ func (c *cluster) passOn(ctx context.Context, x *crossing, here arrival) ([]trac
 		})
 		return nil, nil
 	case next == nil:
-		x.beyond = cli.Problem{
-			Text:   fmt.Sprintf("the router sends it by %s, which is not in a picot network", step.Out),
+		x.beyond = model.Fault{
+			Cause:  fmt.Sprintf("the router sends it by %s, which is not in a picot network", step.Out),
 			Remedy: "if it does not arrive, check the NetworkPolicies of the router's pod, and the path from there",
 		}
 		return nil, nil
@@ -207,8 +207,8 @@ func (c *cluster) askRouter(ctx context.Context, a arrival) (step *status.Router
 	reply.out, reply.err = inRouter.run(ctx, agent{namespace: pod.Namespace, pod: pod.Name}, "router", "--trace", a.out.Frame.Hex)
 	step = new(status.RouterStep)
 	if err := reply.decode(step); err != nil {
-		return nil, nil, cli.Problem{
-			Text:   "ask picot router: " + cli.AsProblem(err).Text,
+		return nil, nil, model.Fault{
+			Cause:  "ask picot router: " + cli.AsFault(err).Cause,
 			Remedy: "the router must run with the same image as the agents, and accept kubectl exec",
 		}
 	}

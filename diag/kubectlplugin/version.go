@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 )
 
 // versions is the output of "kubectl picot version": the versions of the plugin and of the agents.
@@ -74,7 +75,7 @@ func (v *versions) print(out io.Writer, format cli.Format) error {
 		text := "unknown"
 		switch {
 		case a.Error != "" || a.Version == nil:
-			problems += cli.Problem{Text: a.Node + ": " + a.Error}.Format("error: ")
+			problems += cli.FormatFault("error: ", model.Fault{Cause: a.Node + ": " + a.Error})
 		case format == cli.Wide:
 			text = a.String()
 		default:

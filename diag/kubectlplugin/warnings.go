@@ -159,17 +159,17 @@ func (c *cluster) podsNotCreated(ctx context.Context, prefix string, pods []core
 func (c *cluster) noPods(set string) error {
 	for _, e := range c.warnings {
 		if cause := (warnings{e}).failedCreate("DaemonSet", set); cause != "" {
-			return cli.Problem{Text: "the DaemonSet " + e.InvolvedObject.Name + " cannot create pods: " + cause, Remedy: createRemedy(cause)}
+			return model.Fault{Cause: "the DaemonSet " + e.InvolvedObject.Name + " cannot create pods: " + cause, Remedy: createRemedy(cause)}
 		}
 	}
 	for _, p := range c.pods {
 		if p.DeletionTimestamp == nil {
 			cause, remedy := (&facts{controller: c.controller}).whyUnscheduled(&p)
-			return cli.Problem{Text: "no node has an agent: " + cause, Remedy: remedy}
+			return model.Fault{Cause: "no node has an agent: " + cause, Remedy: remedy}
 		}
 	}
-	return cli.Problem{
-		Text: fmt.Sprintf("no pod with the label app.kubernetes.io/name=%s in namespace %s", set, c.system),
+	return model.Fault{
+		Cause: fmt.Sprintf("no pod with the label app.kubernetes.io/name=%s in namespace %s", set, c.system),
 		Remedy: "install picot, or give its namespace with --agents; " +
 			"if it is installed, " + kubectlIn(c.system) + " describe daemonsets shows why it has no pods",
 	}

@@ -19,6 +19,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/controller/names"
@@ -83,8 +84,8 @@ func parseWorkload(text, namespace string) (workload, error) {
 	parts := strings.Split(text, "/")
 	w := workload{namespace: namespace, name: parts[len(parts)-1]}
 	if len(parts) > 3 || slices.Contains(parts, "") || len(validation.IsDNS1123Subdomain(strings.TrimSuffix(w.name, "."))) > 0 {
-		return w, cli.Problem{
-			Text:   fmt.Sprintf("%q is not a valid name", text),
+		return w, model.Fault{
+			Cause:  fmt.Sprintf("%q is not a valid name", text),
 			Remedy: "write it like web-0, deployment/web or shop/service/db",
 		}
 	}
@@ -143,7 +144,7 @@ func (c *cluster) lookUp(ctx context.Context, asked *workload) (*workload, []byt
 			continue
 		}
 		if err != nil {
-			return nil, nil, fmt.Errorf("read %s: %w", &w, err)
+			return nil, nil, cli.ErrorIn(err, "read %s", &w)
 		}
 		return &w, object, nil
 	}
@@ -263,8 +264,8 @@ func (c *cluster) findPods(ctx context.Context, w *workload, object []byte) erro
 	case w.hostname != "":
 		return fmt.Errorf("%s has no pod with the host name %q: check that name", w, w.hostname)
 	}
-	return cli.Problem{
-		Text:   fmt.Sprintf("%s has no running pod", w),
+	return model.Fault{
+		Cause:  fmt.Sprintf("%s has no running pod", w),
 		Remedy: fmt.Sprintf("check %s get pods -l %s", kubectlIn(w.namespace), usertext.Shell(selector.String())),
 	}
 }
@@ -373,8 +374,8 @@ func (c *cluster) findEndpoints(ctx context.Context, w *workload) error {
 	if found := waitingPod(p, c.sandboxFailures(ctx, w.namespace)[string(p.UID)]); len(found) > 0 {
 		return found[0]
 	}
-	return cli.Problem{
-		Text:   fmt.Sprintf("pod %s/%s has no NetworkEndpoint", w.namespace, p.Name),
+	return model.Fault{
+		Cause:  fmt.Sprintf("pod %s/%s has no NetworkEndpoint", w.namespace, p.Name),
 		Remedy: "check its annotations with " + describeCommand(p),
 	}
 }

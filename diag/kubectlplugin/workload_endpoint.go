@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"picot.dev/picot/internal/cli"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
@@ -29,8 +29,8 @@ func (w *workload) setEndpoint(object []byte) error {
 		return fmt.Errorf("decode %s: %w", w, err)
 	}
 	if e.Spec.ReservedFor != "" {
-		return cli.Problem{
-			Text:   fmt.Sprintf("%s only reserves addresses, and has no device", w),
+		return model.Fault{
+			Cause:  fmt.Sprintf("%s only reserves addresses, and has no device", w),
 			Remedy: "name the pod or VM that uses it",
 		}
 	}

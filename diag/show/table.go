@@ -15,6 +15,7 @@ import (
 
 	"picot.dev/picot/internal/cli"
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 )
 
 // sheet is the output of a view before it is filtered and aligned: rows of tab-separated cells, and the problems that
@@ -27,24 +28,23 @@ type sheet struct {
 
 // rowProblem is a problem of one row of a table.
 type rowProblem struct {
-	cli.Problem
+	model.Fault
 	network string // the row's network; may be empty
 }
 
 // addProblem adds a problem of the row with the given name, unless the problem is empty.
-func (s *sheet) addProblem(name, network string, p cli.Problem) {
-	if p.Text == "" {
+func (s *sheet) addProblem(name, network string, p model.Fault) {
+	if p.Cause == "" {
 		return
 	}
-	p.Text = name + ": " + p.Text
-	s.problems = append(s.problems, rowProblem{p, network})
+	s.problems = append(s.problems, rowProblem{p.In(name), network})
 }
 
 // addError is like addProblem, for the error of a row. It does not repeat a name that the error has.
-func (s *sheet) addError(name, network, message string, d finding.Detail) {
-	p := cli.ProblemOfMessage(message, d)
+func (s *sheet) addError(name, network string, d finding.Detail) {
+	p := d.Fault()
 	named := d.Device == name || (d.Object.Name == name && d.Object.Namespace == "")
-	if named && p.Text != "" {
+	if named && p.Cause != "" {
 		s.problems = append(s.problems, rowProblem{p, network})
 		return
 	}
@@ -94,7 +94,7 @@ func (o *Options) table(out io.Writer, v *View, body []byte) error {
 	var below string
 	for _, p := range s.problems {
 		if o.Network == "" || p.network == o.Network {
-			below += p.Format("")
+			below += cli.FormatFault("", p.Fault)
 		}
 	}
 	below += cli.FormatFindings(s.findings)

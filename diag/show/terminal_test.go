@@ -141,7 +141,6 @@ func TestAnErrorIsSplitByItsFieldsAndNotByItsColons(t *testing.T) {
 	for want, node := range map[string]status.Node{
 		"Node b: open: busy\n    => Stop it: it is stuck\n": withDetail(finding.Detail{Object: finding.Node("b"), Cause: "open: busy", Remedy: "Stop it: it is stuck"}),
 		"b: Device eth0: reach b: no route\n":               withDetail(finding.Detail{Object: finding.Device("eth0"), Cause: "reach b: no route"}),
-		"b: it is silent: start it\n":                       {Error: "it is silent: start it"},
 	} {
 		node.Node = "b"
 		body, err := json.Marshal(status.Status{Nodes: []status.Node{node}})

@@ -116,13 +116,13 @@ func printPorts(w *sheet, s status.Status) {
 		t := p.Traffic
 		cli.Rowf(w, "%d\t%s\t%s\t%s\t%s\t%t\t%d\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", p.Port, p.Device, p.Endpoint, p.Network,
 			p.MAC, p.Up, p.MTU, limits(&p), readers(&p), driver(p.DriverLabel(), p.Sockets), t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped)
-		w.addError(p.Device, p.Network, p.Error, p.ErrorDetail)
+		w.addError(p.Device, p.Network, p.ErrorDetail)
 	}
 	for _, u := range s.AllUplinks() {
 		t := u.Traffic
 		cli.Rowf(w, uplinkRow+"\t%s\t"+uplinkRow+"\t-\t-\t%t\t%d\t-\t-\t%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\n", u.Device, u.Up, u.MTU, driver(status.DriverXDP, u.Sockets),
 			t.RX, t.TX, t.Local, t.Remote, t.Answered, t.Consumed, t.Dropped)
-		w.addProblem(u.Device, "", cli.Problem{Text: u.Error})
+		w.addProblem(u.Device, "", model.Fault{Cause: u.Error})
 	}
 }
 
@@ -187,7 +187,7 @@ func printRoutes(w *sheet, s []status.Route) {
 		cli.Rowf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", r.Network, r.To, r.Via, r.State, cmp.Or(r.MAC, "-"), cmp.Or(r.Where, "-"), cmp.Or(r.Reason, "-"))
 		if r.State == "down" && !explained[r.Network+" "+r.Via] { // many routes can share a next hop
 			explained[r.Network+" "+r.Via] = true
-			w.addProblem("next hop "+r.Via+" of "+r.Network, r.Network, cli.Problem{Text: r.Reason})
+			w.addProblem("next hop "+r.Via+" of "+r.Network, r.Network, model.Fault{Cause: r.Reason})
 		}
 	}
 }
@@ -286,10 +286,10 @@ func printReasons(w *sheet, rows []drop) {
 	for _, d := range rows {
 		cli.Rowf(w, "%s\t%s\t%s\t%s\t%d\n", d.Device, cmp.Or(d.Endpoint, "-"), cmp.Or(d.Network, "-"), d.Reason, d.Frames)
 		if d.Between != "" {
-			w.addProblem(d.Device, "", cli.Problem{Text: fmt.Sprintf("picot has dropped frames from %s [%s]", d.Between, d.Reason)})
+			w.addProblem(d.Device, "", model.Fault{Cause: fmt.Sprintf("picot has dropped frames from %s [%s]", d.Between, d.Reason)})
 		}
 		for _, remedy := range d.Remedies {
-			w.addProblem(d.Endpoint, d.Network, cli.Problem{Text: "picot has dropped frames from it [" + d.Reason + "]", Remedy: remedy})
+			w.addProblem(d.Endpoint, d.Network, model.Fault{Cause: "picot has dropped frames from it [" + d.Reason + "]", Remedy: remedy})
 		}
 	}
 }
@@ -327,7 +327,7 @@ func printNodes(w *sheet, s status.Status) {
 		}
 		cli.Rowf(w, "%s\t%s\t%t\t%t\t%s\t"+mtuCell(mtu)+"%s\t%s\n", n.Node, n.Locator, n.Alive, n.Encrypted,
 			strings.Join(n.NextHops, ", "), rtt, loss)
-		w.addError(n.Node, "", n.Error, n.ErrorDetail)
+		w.addError(n.Node, "", n.ErrorDetail)
 	}
 	w.findings = s.Findings.WithCode(finding.PathLossy) // a lossy node counts as reached, so its row has no error
 }
@@ -361,7 +361,7 @@ func printGateway(w *sheet, body []byte) error {
 		return err
 	}
 	for _, d := range s.Databases {
-		w.addProblem(d.Name, "", cli.Problem{Text: d.Error})
+		w.addProblem(d.Name, "", model.Fault{Cause: d.Error})
 	}
 	w.findings = s.Findings
 	return s.Print(w)

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"picot.dev/picot/internal/model"
 )
 
 // These constants give the size of a screen. Of a terminal's 24 lines, two remain for the command and the prompt.
@@ -24,16 +26,16 @@ type Rows []row
 
 type row struct {
 	label string
-	Problem
+	model.Fault
 }
 
 // Add appends a row.
 func (r *Rows) Add(label, format string, a ...any) {
-	r.AddProblem(label, Problem{Text: fmt.Sprintf(format, a...)})
+	r.AddFault(label, model.Fault{Cause: fmt.Sprintf(format, a...)})
 }
 
-// AddProblem appends a row whose remedy gets its own line.
-func (r *Rows) AddProblem(label string, p Problem) { *r = append(*r, row{label, p}) }
+// AddFault appends a row whose remedy gets its own line.
+func (r *Rows) AddFault(label string, f model.Fault) { *r = append(*r, row{label, f}) }
 
 // Print writes the rows with their texts aligned. If verbose is true, each row without a remedy is one line.
 // Otherwise Print wraps the texts, and omits the lines that do not fit a screen.
@@ -46,10 +48,10 @@ func (r Rows) Print(w io.Writer, verbose bool) error {
 	for _, row := range r {
 		label := fmt.Sprintf("%-*s", indent, row.label)
 		if verbose && row.Remedy == "" {
-			lines = append(lines, label+OneLine(row.Text)+"\n")
+			lines = append(lines, label+OneLine(row.Cause)+"\n")
 			continue
 		}
-		lines = slices.AppendSeq(lines, strings.Lines(row.Format(label)))
+		lines = slices.AppendSeq(lines, strings.Lines(FormatFault(label, row.Fault)))
 	}
 	if !verbose && len(lines) > screenLines {
 		lines = append(lines[:screenLines-1], "... -v shows the rest\n")

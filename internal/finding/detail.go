@@ -4,8 +4,8 @@ package finding
 
 import "picot.dev/picot/internal/model"
 
-// Detail has the parts of a message about a fault. JSON output has it next to the whole message, so that a command can
-// print the remedy on its own line. The zero value means that there is no fault, or that only the message is known.
+// Detail is the JSON form of a fault next to its whole message, so that a command can print the remedy on its own
+// line. The zero value means that there is no fault.
 type Detail struct {
 	// Object is set if the message begins with the name of an object.
 	Object model.Ref `json:"object,omitzero"`
@@ -17,21 +17,17 @@ type Detail struct {
 
 // Detail returns the parts of the line that [Finding.String] returns.
 func (f Finding) Detail() Detail {
-	return Detail{Object: f.Object, Cause: f.FullCause(), Remedy: f.Remedy}
+	return Detail{Object: f.Object, Cause: f.Disclosed().Cause, Remedy: f.Remedy}
 }
 
-// WithoutRemedy returns "Kind name: cause".
-func (d Detail) WithoutRemedy() string {
+// Fault returns the fault with a cause that begins with the object.
+func (d Detail) Fault() model.Fault {
+	f := model.Fault{Cause: d.Cause, Remedy: d.Remedy}
 	if d.Object == (model.Ref{}) {
-		return d.Cause
+		return f
 	}
-	return d.Object.String() + ": " + d.Cause
+	return f.In(d.Object.String())
 }
 
 // String returns the whole message, "Kind name: cause: remedy". It is empty for the zero value.
-func (d Detail) String() string {
-	if d.Remedy == "" {
-		return d.WithoutRemedy()
-	}
-	return d.WithoutRemedy() + ": " + d.Remedy
-}
+func (d Detail) String() string { return d.Fault().Error() }

@@ -62,14 +62,8 @@ type Finding struct {
 	// Object is the API object, node or device that has the fault.
 	Object   model.Ref `json:"object"`
 	Severity Severity  `json:"severity"`
-	// Cause describes the fault. It is printed after the object's name, and does not repeat that name. It is
-	// one sentence, and never contains a remedy.
-	Cause string `json:"cause"`
-	// Private names the workloads that Cause must not name, because they are outside the namespace of Object.
-	// Administrators see it after the cause. Events omit it.
-	Private string `json:"private,omitempty"`
-	// Remedy is an instruction that clears the finding.
-	Remedy string `json:"remedy,omitempty"`
+	// The cause is printed after the object's name, and does not repeat that name.
+	model.Fault
 	// LossyPaths is set if a node reports [PathLossy] about itself. It counts the nodes to which that node loses packets.
 	// Of many nodes with such a finding, the one with the most lossy paths is closest to the fault.
 	LossyPaths int `json:"lossyPaths,omitempty"`
@@ -125,20 +119,7 @@ func Names(names []string, limit int) string {
 func (f Finding) String() string { return f.Object.String() + ": " + f.Text() }
 
 // Text returns "cause: remedy", for places that already name the object.
-func (f Finding) Text() string {
-	if f.Remedy == "" {
-		return f.FullCause()
-	}
-	return f.FullCause() + ": " + f.Remedy
-}
-
-// FullCause returns the cause with the private names.
-func (f Finding) FullCause() string {
-	if f.Private == "" {
-		return f.Cause
-	}
-	return f.Cause + " (" + f.Private + ")"
-}
+func (f Finding) Text() string { return f.Disclosed().Error() }
 
 // Public returns the finding as tenants may read it.
 func (f Finding) Public() Finding {

@@ -37,7 +37,7 @@ func TestRejectedObjectGetsTheCodeOfItsProblem(t *testing.T) {
 		model.ErrInvalid: ObjectInvalid, model.ErrNoID: NetworkWithoutID, model.ErrDuplicate: ObjectConflict, model.ErrLinkInUse: ObjectConflict,
 		model.ErrUnknown: UnknownNetwork, model.ErrOutside: AddressOutsideNetwork, model.ErrOverlap: PrefixOverlapsCluster, model.ErrNotSelected: NamespaceNotSelected,
 	} {
-		f := Of(model.Problem{Object: model.Ref{Kind: "Network", Name: "red"}, Field: "spec.id", Reason: "wrong", Remedy: "change it", Is: is})
+		f := Of(model.Problem{Object: model.Ref{Kind: "Network", Name: "red"}, Field: "spec.id", Cause: "wrong", Remedy: "change it", Is: is})
 		if f.Code != want || !f.Code.Rejected() || f.String() != "Network red: spec.id: wrong: change it" {
 			t.Errorf("%v: got the finding %#v, want the code %s", is, f, want)
 		}

@@ -12,10 +12,8 @@ import (
 
 // Of returns the finding about an object that the resolver rejected, entirely or in part.
 func Of(p model.Problem) Finding {
-	f := Finding{Code: codeOf(p.Is), Object: p.Object, Severity: Problem, Cause: p.Reason, Private: p.Private, Remedy: cmp.Or(p.Remedy, "correct the object")}
-	if p.Field != "" {
-		f.Cause = p.Field + ": " + p.Reason
-	}
+	f := Finding{Code: codeOf(p.Is), Object: p.Object, Severity: Problem, Fault: p.In(p.Field)}
+	f.Remedy = cmp.Or(f.Remedy, "correct the object")
 	return f
 }
 

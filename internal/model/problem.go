@@ -5,7 +5,6 @@ package model
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 )
 
@@ -60,11 +59,8 @@ type Problem struct {
 	Object Ref
 	// Field is the path of the rejected field, such as spec.prefixes[1]. It is empty if the problem concerns
 	// the whole object.
-	Field  string
-	Reason string
-	// Private names a workload that Reason must not name, because it is outside the namespace of Object. Error omits it.
-	Private string
-	Remedy  string // how the user can fix the problem; may be empty
+	Field string
+	Fault
 	// Is classifies the problem. It is one of this package's sentinel errors, such as [ErrInvalid].
 	Is error
 	// Holder is set if the problem is an ErrDuplicate. It names the other object that already uses the ID,
@@ -74,15 +70,14 @@ type Problem struct {
 	Kept bool
 }
 
-// Error returns the problem in the form "Kind name: field: reason: remedy".
-func (p *Problem) Error() string { return joinParts(p.Object.String(), p.Text()) }
+// Error returns the problem in the form "Kind name: field: cause: remedy".
+func (p *Problem) Error() string { return p.Located().Error() }
 
-// Text returns "field: reason: remedy", for places that already name the object.
-func (p *Problem) Text() string { return joinParts(p.Field, p.Reason, p.Remedy) }
+// Located returns the fault with a cause that begins with the object and the field.
+func (p *Problem) Located() Fault { return p.In(p.Field).In(strings.TrimSpace(p.Object.String())) }
 
-func joinParts(parts ...string) string {
-	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return strings.TrimSpace(s) == "" }), ": ")
-}
+// Text returns "field: cause: remedy", for places that already name the object.
+func (p *Problem) Text() string { return p.In(p.Field).Error() }
 
 // Unwrap returns the problem's sentinel error, so that errors.Is can match it.
 func (p *Problem) Unwrap() error { return p.Is }

@@ -65,7 +65,7 @@ func documents(file []byte) iter.Seq[Document] {
 			case errors.Is(err, io.EOF):
 				return
 			case err != nil:
-				yield(Document{Text: text[start:], Err: &Error{Line: lines(text[:end]), Reason: "invalid document separator",
+				yield(Document{Text: text[start:], Err: &Error{Line: lines(text[:end]), Cause: "invalid document separator",
 					Remedy: separatorRemedy}})
 				return
 			}
@@ -81,7 +81,7 @@ func documents(file []byte) iter.Seq[Document] {
 			separated := lines(text[start:end]) > lines(section)
 			line += lines(text[start:end])
 			if count > 1 && separated {
-				yield(Document{Text: text[end:], Err: &Error{Line: line - 1, Reason: "--- follows a sequence of JSON objects",
+				yield(Document{Text: text[end:], Err: &Error{Line: line - 1, Cause: "--- follows a sequence of JSON objects",
 					Remedy: "put --- between all objects, or between none", SkipsObjects: true}})
 				return
 			}
@@ -199,6 +199,6 @@ func (b *outliner) parse(text []byte) (Outline, *Error) {
 }
 
 func (b *outliner) unseparated() *Error {
-	return &Error{Line: b.first, Reason: "more than one document without a separator",
+	return &Error{Line: b.first, Cause: "more than one document without a separator",
 		Remedy: unseparatedRemedy, SkipsObjects: true}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"picot.dev/picot/internal/boundedfile"
+	"picot.dev/picot/internal/model"
 )
 
 // The limits keep a reader below 1 GiB of memory. docs/reference/limits.md states them. A value is a field of a
@@ -37,18 +38,18 @@ const (
 
 // Error explains why a document or file is refused.
 type Error struct {
-	Line           int // the line in the file, from 1; 0 if the error concerns the whole file
-	Reason, Remedy string
-	TooLarge       bool // true if a limit is exceeded; the rest of the file is then not read
-	SkipsObjects   bool // true if the refused text may hold several valid objects
+	Line int // the line in the file, from 1; 0 if the error concerns the whole file
+	model.Fault
+	TooLarge     bool // true if a limit is exceeded; the rest of the file is then not read
+	SkipsObjects bool // true if the refused text may hold several valid objects
 }
 
-// Error returns "line N: reason: remedy".
+// Error returns "line N: cause: remedy".
 func (e *Error) Error() string {
 	if e.Line == 0 {
-		return e.Reason + ": " + e.Remedy
+		return e.Fault.Error()
 	}
-	return fmt.Sprintf("line %d: %s: %s", e.Line, e.Reason, e.Remedy)
+	return e.In(fmt.Sprint("line ", e.Line)).Error()
 }
 
 // ForSettings returns the error with a remedy that fits the configuration file, which has only one document.
@@ -68,7 +69,7 @@ func (e *Error) ForSettings() *Error {
 }
 
 func tooLarge(line int, what string, limit int, unit, remedy string) *Error {
-	return &Error{Line: line, Reason: fmt.Sprintf("%s exceeds the limit of %d %s", what, limit, unit), Remedy: remedy, TooLarge: true}
+	return &Error{Line: line, Cause: fmt.Sprintf("%s exceeds the limit of %d %s", what, limit, unit), Remedy: remedy, TooLarge: true}
 }
 
 // size is the amount of input that counts toward the limits.

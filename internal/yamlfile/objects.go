@@ -102,7 +102,7 @@ func identify(d Document, list Object) (o Object, items []json.RawMessage) {
 }
 
 func (o *Object) refuse(field, reason, remedy string) {
-	o.Err = &Error{Line: o.Outline.LineOf(field), Reason: reason, Remedy: remedy}
+	o.Err = &Error{Line: o.Outline.LineOf(field), Cause: reason, Remedy: remedy}
 }
 
 // lacks refuses an object whose field is missing or written in another letter case.

@@ -81,7 +81,7 @@ func (b *outliner) count(line, depth, length int) *Error {
 // unique records an error for the first key that occurs twice in a mapping.
 func (b *outliner) unique(seen map[string]bool, field *Outline) {
 	if seen[field.Key] && b.duplicate == nil {
-		b.duplicate = &Error{Line: field.Line, Reason: fmt.Sprintf("key %.80q already set in map", field.Key),
+		b.duplicate = &Error{Line: field.Line, Cause: fmt.Sprintf("key %.80q already set in map", field.Key),
 			Remedy: duplicateRemedy}
 	}
 	seen[field.Key] = true

@@ -40,7 +40,7 @@ func (b *outliner) explain(err error, yamlErr *Error, text []byte) *Error {
 	}
 	var syntax *json.SyntaxError
 	if beginsAsJSON(text) && errors.As(json.Unmarshal(text, new(struct{})), &syntax) {
-		return &Error{Line: b.line(1 + lines(text[:max(syntax.Offset-1, 0)])), Reason: syntax.Error(), Remedy: "fix the JSON"}
+		return &Error{Line: b.line(1 + lines(text[:max(syntax.Offset-1, 0)])), Cause: syntax.Error(), Remedy: "fix the JSON"}
 	}
 	return cmp.Or(yamlErr, b.syntaxError(err, text))
 }
@@ -61,10 +61,10 @@ func parserError(err error) (line int, reason string) {
 // syntaxError words an error of a YAML parser.
 func (b *outliner) syntaxError(err error, text []byte) *Error {
 	line, reason := parserError(err)
-	e := &Error{Line: b.line(line), Reason: reason, Remedy: "fix the YAML"}
+	e := &Error{Line: b.line(line), Cause: reason, Remedy: "fix the YAML"}
 	if at := unprintable.FindIndex(text); at != nil {
 		e.Line = b.line(1 + lines(text[:at[0]])) // the parser names no line
-		e.Reason = "control characters are not allowed"
+		e.Cause = "control characters are not allowed"
 		e.Remedy = fmt.Sprintf("remove the character %U", bytes.Runes(text[at[0]:at[1]])[0])
 	} else if before, _, found := bytes.Cut(text, []byte("\n\ufeff")); found {
 		e.Line = b.line(2 + lines(before))
@@ -74,14 +74,14 @@ func (b *outliner) syntaxError(err error, text []byte) *Error {
 	case reason == parserTooDeep:
 		return b.count(e.Line, maxDepth+1, 0)
 	case reason == parserAliasing:
-		e.Reason = "the document exceeds the YAML parser's limit on aliases"
+		e.Cause = "the document exceeds the YAML parser's limit on aliases"
 		e.Remedy = aliasRemedy
 		e.TooLarge = true
 	case bytes.IndexByte(text, 0) >= 0:
 		e.Remedy = "save the file as UTF-8, or as UTF-16 with a byte order mark"
 	case bytes.HasPrefix(text, []byte("%")):
 		e.Remedy = "remove the lines that begin with %, which kubectl refuses too"
-	case e.Reason == parserUnknownEscape && bytes.Contains(text, []byte(`\/`)):
+	case e.Cause == parserUnknownEscape && bytes.Contains(text, []byte(`\/`)):
 		e.Remedy = `write / instead of \/, which only a file of pure JSON may contain`
 	}
 	return e

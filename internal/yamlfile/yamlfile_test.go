@@ -50,7 +50,7 @@ func TestADocumentBeyondALimitIsRefused(t *testing.T) {
 		for d := range Documents([]byte(c.text)) {
 			last = d.Err
 		}
-		if (last == nil) != (c.want == "") || (last != nil && !(last.TooLarge && strings.Contains(last.Reason, c.want))) {
+		if (last == nil) != (c.want == "") || (last != nil && !(last.TooLarge && strings.Contains(last.Cause, c.want))) {
 			t.Errorf("%s: got the error %v, want %q", c.name, last, c.want)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/client"
 )
 
@@ -58,7 +59,7 @@ func entryKey(p *corev1.Pod) string { return ownerKey(p) + "." + digest(p.Spec.N
 func ownerOfEntry(key string) string { return key[:max(strings.LastIndexByte(key, '.'), 0)] }
 
 // admit returns an obstacle unless the pod may be evicted, and that is recorded.
-func (e *evictions) admit(ctx context.Context, p *corev1.Pod) (none obstacle) {
+func (e *evictions) admit(ctx context.Context, p *corev1.Pod) (none model.Fault) {
 	configMaps := e.client.Core().ConfigMaps(e.namespace)
 	stored, err := configMaps.Get(ctx, evictionsName, metav1.GetOptions{})
 	if err != nil {
@@ -67,9 +68,9 @@ func (e *evictions) admit(ctx context.Context, p *corev1.Pod) (none obstacle) {
 	key := entryKey(p)
 	if newest, err := time.Parse(time.RFC3339, stored.Data[key]); err == nil {
 		if p.CreationTimestamp.After(newest) {
-			return obstacle{
-				"the controller has already replaced a pod of its owner on node " + p.Spec.NodeName + ", and that did not help",
-				"find out why new pods on that node lack their interfaces, and then delete the pod",
+			return model.Fault{
+				Cause:  "the controller has already replaced a pod of its owner on node " + p.Spec.NodeName + ", and that did not help",
+				Remedy: "find out why new pods on that node lack their interfaces, and then delete the pod",
 			}
 		}
 		return none
@@ -81,7 +82,7 @@ func (e *evictions) admit(ctx context.Context, p *corev1.Pod) (none obstacle) {
 		}
 	}
 	if entries >= maxEvictions {
-		return obstacle{"the controller has replaced too many pods of its namespace recently", "wait, or " + recreatePod}
+		return model.Fault{Cause: "the controller has replaced too many pods of its namespace recently", Remedy: "wait, or " + recreatePod}
 	}
 	newest, err := e.newestSibling(ctx, p)
 	if err != nil {

@@ -46,11 +46,11 @@ func TestUselessEvictionBlocksOnlyItsOwnerOnItsNode(t *testing.T) {
 		server := &evictionServer{}
 		server.pods.Items = []corev1.Pod{*ownedPod("shop", "unrelated", "n1", 3)}
 		e := evictionsAt(t, server)
-		if o := e.admit(t.Context(), ownedPod("shop", "web", "n1", 1)); o.cause != "" {
-			t.Fatalf("the first eviction: %s", o.cause)
+		if o := e.admit(t.Context(), ownedPod("shop", "web", "n1", 1)); o.Cause != "" {
+			t.Fatalf("the first eviction: %s", o.Cause)
 		}
-		if o := e.admit(t.Context(), c.next); (o.cause != "") != c.blocked {
-			t.Errorf("%s: the obstacle is %q", name, o.cause)
+		if o := e.admit(t.Context(), c.next); (o.Cause != "") != c.blocked {
+			t.Errorf("%s: the obstacle is %q", name, o.Cause)
 		}
 	}
 }
@@ -63,8 +63,8 @@ func TestEachNamespaceHasItsOwnLimitOfEvictions(t *testing.T) {
 	}
 	e := evictionsAt(t, server)
 	for namespace, blocked := range map[string]bool{"shop2": true, "shop": false} {
-		if o := e.admit(t.Context(), ownedPod(namespace, "db", "n1", 1)); (o.cause != "") != blocked {
-			t.Errorf("%s: the obstacle is %q", namespace, o.cause)
+		if o := e.admit(t.Context(), ownedPod(namespace, "db", "n1", 1)); (o.Cause != "") != blocked {
+			t.Errorf("%s: the obstacle is %q", namespace, o.Cause)
 		}
 	}
 }
@@ -76,8 +76,8 @@ func TestStartingPodKeepsOnlyTheEvictionsOfItsOwner(t *testing.T) {
 		server.pods.Items = []corev1.Pod{*web}
 		e := evictionsAt(t, server)
 		for _, p := range []*corev1.Pod{web, ownedPod("shop", "db", "n1", 1)} {
-			if o := e.admit(t.Context(), p); o.cause != "" {
-				t.Fatal(o.cause)
+			if o := e.admit(t.Context(), p); o.Cause != "" {
+				t.Fatal(o.Cause)
 			}
 		}
 		for range 2 {

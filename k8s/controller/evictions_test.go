@@ -61,13 +61,13 @@ func TestTerminatingPodCountsAsFailureOfItsJob(t *testing.T) {
 	r := &replacer{client: api}
 	p := withLabel(&corev1.Pod{Spec: corev1.PodSpec{NodeName: "n1", RestartPolicy: corev1.RestartPolicyNever}})
 	p.OwnerReferences = []metav1.OwnerReference{{Kind: "Job", Name: "batch", Controller: new(true)}}
-	if o := r.checkRerun(t.Context(), p, []*corev1.Pod{p}); o.cause != "" {
-		t.Errorf("the first eviction: %s", o.cause)
+	if o := r.checkRerun(t.Context(), p, []*corev1.Pod{p}); o.Cause != "" {
+		t.Errorf("the first eviction: %s", o.Cause)
 	}
 	evicted := p.DeepCopy()
 	evicted.DeletionTimestamp = new(metav1.Now())
-	if o := r.checkRerun(t.Context(), p, []*corev1.Pod{evicted, p}); !strings.Contains(o.cause, "make Job batch fail") {
-		t.Errorf("the second eviction has the obstacle %q", o.cause)
+	if o := r.checkRerun(t.Context(), p, []*corev1.Pod{evicted, p}); !strings.Contains(o.Cause, "make Job batch fail") {
+		t.Errorf("the second eviction has the obstacle %q", o.Cause)
 	}
 }
 
@@ -99,8 +99,8 @@ func TestEvictionIsForgottenOnlyAfterItHasHelped(t *testing.T) {
 			sibling := newPod()
 			server.pods.Items = []corev1.Pod{*older, *sibling}
 			for _, p := range []*corev1.Pod{older, sibling} {
-				if o := e.admit(t.Context(), p); o.cause != "" {
-					t.Fatalf("%s: a pod that is no replacement: %s", name, o.cause)
+				if o := e.admit(t.Context(), p); o.Cause != "" {
+					t.Fatalf("%s: a pod that is no replacement: %s", name, o.Cause)
 				}
 			}
 			server.pods.Items = nil
@@ -119,8 +119,8 @@ func TestEvictionIsForgottenOnlyAfterItHasHelped(t *testing.T) {
 				testkit.Must(t, e.forgetSettled(t.Context(), labelled))
 			}
 			o := e.admit(t.Context(), newPod())
-			if (o.cause == "") != x.forgotten {
-				t.Errorf("%s: the obstacle is %q", name, o.cause)
+			if (o.Cause == "") != x.forgotten {
+				t.Errorf("%s: the obstacle is %q", name, o.Cause)
 			}
 		})
 	}

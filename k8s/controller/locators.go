@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/meta"
 
 	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/client"
@@ -187,9 +188,9 @@ func (p *allocator) decide(name string, stored map[string]srv6Node) writer.Op {
 	}
 	locator, err := p.locator(name, &h, stored)
 	p.setProblem(name, cmp.Or(err, annotationErr))
-	if why, ok := errors.AsType[locatorError](err); ok && !has && !locator.IsValid() {
+	if why, ok := errors.AsType[model.Fault](err); ok && !has && !locator.IsValid() {
 		p.unplaced[name] = finding.Finding{
-			Code: finding.NoLocator, Object: finding.Node(name), Severity: finding.Problem, Cause: why.cause, Remedy: why.remedy,
+			Code: finding.NoLocator, Object: finding.Node(name), Severity: finding.Problem, Fault: why,
 		}
 	}
 	if !locator.IsValid() || (has && x.locator == locator && x.attachment == attached) {
@@ -219,11 +220,6 @@ func (n *nodes) findings() finding.List {
 	}
 	return list
 }
-
-// locatorError explains why a Node does not get the configured locator.
-type locatorError struct{ cause, remedy string }
-
-func (e locatorError) Error() string { return e.cause + ": " + e.remedy }
 
 // setProblem records why a Node's SRv6Node is not as configured, and logs the error if it is new. A nil
 // error clears the record.
@@ -268,15 +264,15 @@ func (p *allocator) locator(name string, h *host, stored map[string]srv6Node) (l
 func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
 	l, err := netip.ParsePrefix(h.locator)
 	if err != nil || !isGlobalPrefix(l, 32, 64) {
-		return netip.Prefix{}, locatorError{
-			cause:  fmt.Sprintf("annotation %s has the value %.50q, which is not a global IPv6 prefix of 32 to 64 bits", wellknown.LocatorAnnotation, h.locator),
-			remedy: "correct it",
+		return netip.Prefix{}, model.Fault{
+			Cause:  fmt.Sprintf("annotation %s has the value %.50q, which is not a global IPv6 prefix of 32 to 64 bits", wellknown.LocatorAnnotation, h.locator),
+			Remedy: "correct it",
 		}
 	}
 	if why := p.conflict(name, l, stored); why != "" {
-		return netip.Prefix{}, locatorError{
-			cause:  fmt.Sprintf("annotation %s: %s %s", wellknown.LocatorAnnotation, l, why),
-			remedy: "give a prefix that nothing else uses",
+		return netip.Prefix{}, model.Fault{
+			Cause:  fmt.Sprintf("annotation %s: %s %s", wellknown.LocatorAnnotation, l, why),
+			Remedy: "give a prefix that nothing else uses",
 		}
 	}
 	return l, nil
@@ -286,16 +282,16 @@ func (p *allocator) annotated(name string, h *host, stored map[string]srv6Node) 
 // start of the range.
 func (p *allocator) fromPodCIDR(name string, h *host, stored map[string]srv6Node) (netip.Prefix, error) {
 	if !h.podCIDR.IsValid() || h.podCIDR.Bits() >= clusterwide.LocatorBits {
-		return netip.Prefix{}, locatorError{
-			cause:  fmt.Sprintf("the Node has no IPv6 pod CIDR shorter than /%d", clusterwide.LocatorBits),
-			remedy: "set --node-cidr-mask-size-ipv6 of kube-controller-manager, or give --locator-pool a prefix",
+		return netip.Prefix{}, model.Fault{
+			Cause:  fmt.Sprintf("the Node has no IPv6 pod CIDR shorter than /%d", clusterwide.LocatorBits),
+			Remedy: "set --node-cidr-mask-size-ipv6 of kube-controller-manager, or give --locator-pool a prefix",
 		}
 	}
 	l := subnet(h.podCIDR, 1<<min(clusterwide.LocatorBits-h.podCIDR.Bits(), 63)-1)
 	if why := p.conflict(name, l, stored); why != "" {
-		return netip.Prefix{}, locatorError{
-			cause:  fmt.Sprintf("%s, of the Node's pod CIDR, %s", l, why),
-			remedy: "annotate the Node with " + wellknown.LocatorAnnotation,
+		return netip.Prefix{}, model.Fault{
+			Cause:  fmt.Sprintf("%s, of the Node's pod CIDR, %s", l, why),
+			Remedy: "annotate the Node with " + wellknown.LocatorAnnotation,
 		}
 	}
 	return l, nil
@@ -322,9 +318,9 @@ func (p *allocator) fromPool(name string, stored map[string]srv6Node) (netip.Pre
 	if lastResort.IsValid() {
 		return lastResort, nil
 	}
-	return netip.Prefix{}, locatorError{
-		cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, clusterwide.LocatorBits),
-		remedy: "delete SRv6Nodes that are no longer needed, or give a shorter prefix",
+	return netip.Prefix{}, model.Fault{
+		Cause:  fmt.Sprintf("--locator-pool %s has no free /%d", p.o.Pool, clusterwide.LocatorBits),
+		Remedy: "delete SRv6Nodes that are no longer needed, or give a shorter prefix",
 	}
 }
 

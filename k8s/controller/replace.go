@@ -68,11 +68,9 @@ type replacer struct {
 // attempt is the result of the last attempt to evict a pod.
 type attempt struct {
 	at time.Time
-	obstacle
+	// The fault is why the pod is not evicted. It is the zero value if there is nothing to report.
+	model.Fault
 }
-
-// obstacle is the reason why a pod is not evicted. It is the zero value if there is nothing to report.
-type obstacle struct{ cause, remedy string }
 
 func newReplacer(o Options, api *client.Client, recorder *events.Recorder) *replacer {
 	r := &replacer{client: api, events: recorder, log: o.Log, limit: rate.NewLimiter(rate.Limit(o.Rate), replacePerRound)}
@@ -149,13 +147,13 @@ func (r *replacer) round(ctx context.Context) {
 		a := r.attempts[p.UID]
 		if time.Since(a.at) >= replaceRetry && tried[p.Namespace] < replacePerRound {
 			tried[p.Namespace]++
-			a = attempt{obstacle: r.replace(ctx, p), at: time.Now()}
+			a = attempt{Fault: r.replace(ctx, p), at: time.Now()}
 		}
 		attempts[p.UID] = a
-		if a.cause != "" {
+		if a.Cause != "" {
 			found = append(found, finding.Finding{
 				Code: finding.PodNotReplaced, Object: model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}, Severity: finding.Workload,
-				Cause: "it lacks an interface, but " + a.cause, Remedy: a.remedy,
+				Cause: "it lacks an interface, but " + a.Cause, Remedy: a.Remedy,
 			})
 		}
 	}
@@ -166,12 +164,12 @@ func (r *replacer) round(ctx context.Context) {
 func (r *replacer) findings() finding.List { return r.found.Get() }
 
 // failed returns the obstacle for a failed request.
-func failed(err error) obstacle {
-	return obstacle{fmt.Sprintf("the controller cannot evict it: %.600v", err), requestRemedy(err)}
+func failed(err error) model.Fault {
+	return model.Fault{Cause: fmt.Sprintf("the controller cannot evict it: %.600v", err), Remedy: requestRemedy(err)}
 }
 
 // replace evicts a pod, unless that would do harm.
-func (r *replacer) replace(ctx context.Context, p *corev1.Pod) (none obstacle) {
+func (r *replacer) replace(ctx context.Context, p *corev1.Pod) (none model.Fault) {
 	if r.limit.Wait(ctx) != nil {
 		return none
 	}
@@ -183,7 +181,7 @@ func (r *replacer) replace(ctx context.Context, p *corev1.Pod) (none obstacle) {
 		return none
 	}
 	if r.off {
-		return obstacle{"the replacement of pods is turned off", recreatePod}
+		return model.Fault{Cause: "the replacement of pods is turned off", Remedy: recreatePod}
 	}
 	if o := r.checkRerun(ctx, p, r.pods.ByIndex(ownerKey(p))); o != none {
 		return o
@@ -195,10 +193,10 @@ func (r *replacer) replace(ctx context.Context, p *corev1.Pod) (none obstacle) {
 }
 
 // evictInTurn evicts a pod, unless its owner has yet to replace the pod that was evicted last.
-func (r *replacer) evictInTurn(ctx context.Context, p *corev1.Pod) (none obstacle) {
-	wait := obstacle{
-		"the controller replaces one pod of an owner at a time, and the last replacement is not ready yet",
-		"wait; if this lasts, check the owner's newest pod, or " + recreatePod,
+func (r *replacer) evictInTurn(ctx context.Context, p *corev1.Pod) (none model.Fault) {
+	wait := model.Fault{
+		Cause:  "the controller replaces one pod of an owner at a time, and the last replacement is not ready yet",
+		Remedy: "wait; if this lasts, check the owner's newest pod, or " + recreatePod,
 	}
 	if _, waits := r.waiting[ownerKey(p)]; waits {
 		return wait
@@ -231,10 +229,10 @@ func (r *replacer) eviction(p *corev1.Pod) *rest.Request {
 }
 
 // evictionFailed returns the obstacle for the error of an eviction. There is none if the pod is gone.
-func evictionFailed(err error) (none obstacle) {
+func evictionFailed(err error) (none model.Fault) {
 	switch {
 	case strings.Contains(strings.ToLower(strings.ReplaceAll(err.Error(), " ", "")), "disruptionbudget"):
-		return obstacle{fmt.Sprintf("it cannot be evicted yet: %.600v", err), "wait, or let its PodDisruptionBudget allow a disruption"}
+		return model.Fault{Cause: fmt.Sprintf("it cannot be evicted yet: %.600v", err), Remedy: "wait, or let its PodDisruptionBudget allow a disruption"}
 	case client.IgnoreOutdated(err) != nil:
 		return failed(err)
 	}
@@ -259,12 +257,12 @@ func asksForNetwork(ctx context.Context, api *client.Client, p *corev1.Pod) (boo
 // checkRerun returns an obstacle if a pod runs to completion, and its owner may count the eviction as a failure
 // instead of creating a new pod. Only a Job states how many failures it accepts. siblings holds the owner's labelled
 // pods, including p.
-func (r *replacer) checkRerun(ctx context.Context, p *corev1.Pod, siblings []*corev1.Pod) (none obstacle) {
+func (r *replacer) checkRerun(ctx context.Context, p *corev1.Pod, siblings []*corev1.Pod) (none model.Fault) {
 	owner := metav1.GetControllerOf(p)
 	if p.Spec.RestartPolicy == corev1.RestartPolicyAlways {
 		return none
 	}
-	unknown := obstacle{fmt.Sprintf("it runs only once, and its %s may not run it again after an eviction", owner.Kind), recreatePod}
+	unknown := model.Fault{Cause: fmt.Sprintf("it runs only once, and its %s may not run it again after an eviction", owner.Kind), Remedy: recreatePod}
 	if owner.Kind != "Job" || len(validation.IsDNS1123Subdomain(owner.Name)) > 0 {
 		return unknown
 	}
@@ -285,7 +283,7 @@ func (r *replacer) checkRerun(ctx context.Context, p *corev1.Pod, siblings []*co
 	case job.Spec.PodFailurePolicy != nil || job.Spec.BackoffLimitPerIndex != nil:
 		return unknown
 	case int(job.Status.Failed)+len(failing) > int(ptr.Deref(job.Spec.BackoffLimit, 0)):
-		return obstacle{"an eviction could make Job " + owner.Name + " fail", "raise the Job's backoffLimit, or run the Job again"}
+		return model.Fault{Cause: "an eviction could make Job " + owner.Name + " fail", Remedy: "raise the Job's backoffLimit, or run the Job again"}
 	}
 	return none
 }

@@ -35,8 +35,7 @@ type Finding struct {
 	Address string
 	// Endpoint names the endpoint that has the address, as "namespace/name".
 	Endpoint string
-	Problem  string
-	Remedy   string
+	model.Fault
 }
 
 // Report is the result of [Check].
@@ -121,8 +120,8 @@ type checkedNetwork struct {
 	static []netip.Addr
 }
 
-func (c *checker) find(outcome, network, ip, endpoint, problem, remedy string) {
-	c.findings = append(c.findings, Finding{outcome, network, ip, endpoint, problem, remedy})
+func (c *checker) find(outcome, network, ip, endpoint, cause, remedy string) {
+	c.findings = append(c.findings, Finding{outcome, network, ip, endpoint, model.Fault{Cause: cause, Remedy: remedy}})
 }
 
 // endpoint checks that an endpoint's addresses are inside its network and unique. It skips an endpoint that

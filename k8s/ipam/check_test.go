@@ -63,7 +63,7 @@ func TestFindings(t *testing.T) {
 			}
 			got := ""
 			for _, f := range k.report().Findings {
-				got += f.Outcome + " " + f.Problem
+				got += f.Outcome + " " + f.Cause
 				if f.Remedy == "" || f.Endpoint == "" || f.Address == "" || f.Network != "red" {
 					t.Errorf("the finding has an empty or wrong field: %+v", f)
 				}

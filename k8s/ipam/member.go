@@ -57,7 +57,7 @@ func (p *Pool) choice(f *family) (*family, error) {
 		return f, nil
 	}
 	if p.leases(f) {
-		return nil, &model.Problem{Reason: fmt.Sprintf("the LAN's DHCP server chooses the IPv4 addresses of VMs in network %s, so picot chooses none in %s", p.network, describe(within)),
+		return nil, &model.Problem{Cause: fmt.Sprintf("the LAN's DHCP server chooses the IPv4 addresses of VMs in network %s, so picot chooses none in %s", p.network, describe(within)),
 			Remedy: "remove the annotation's IPv4 entries"}
 	}
 	part := &family{name: f.name}
@@ -66,7 +66,7 @@ func (p *Pool) choice(f *family) (*family, error) {
 		part.add(s.withoutAll(s.withoutAll(cuts)))
 	}
 	if part.size == 0 {
-		return nil, &model.Problem{Reason: fmt.Sprintf("the pool of network %s has no address in %s", p.network, describe(within)),
+		return nil, &model.Problem{Cause: fmt.Sprintf("the pool of network %s has no address in %s", p.network, describe(within)),
 			Remedy: "choose another prefix, or ask an administrator to change the Network's spec.allocation"}
 	}
 	return part, nil

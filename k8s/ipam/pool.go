@@ -139,12 +139,12 @@ func (p *Pool) Allocates(a netip.Addr) bool { return p.family(a).contains(a) }
 // that is inside the network's prefixes but outside its allocation ranges.
 func (p *Pool) Usable(a netip.Addr) error {
 	if p.anySubnet() && (!packet.IPFromAddr(a).IsHost() || a.IsLinkLocalUnicast()) {
-		return &model.Problem{Reason: fmt.Sprintf("%s is not a global unicast address", a),
+		return &model.Problem{Cause: fmt.Sprintf("%s is not a global unicast address", a),
 			Remedy: "ask for an address of the subnet that the other hosts use"}
 	}
 	with, ok := p.prefix(a)
 	if !ok {
-		return &model.Problem{Reason: fmt.Sprintf("%s is outside the prefixes of network %s", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s is outside the prefixes of network %s", a, p.network),
 			Remedy: fmt.Sprintf("ask for an address inside %v", p.prefixes)}
 	}
 	if slices.Contains(p.unusable, span{a, a}) {
@@ -152,7 +152,7 @@ func (p *Pool) Usable(a netip.Addr) error {
 		if with == with.Masked() {
 			remedy += fmt.Sprintf(", or for any address of that subnet with the annotation %s: %s=%s", wellknown.AllocateFromAnnotation, p.network, with)
 		}
-		return &model.Problem{Reason: fmt.Sprintf("%s is the gateway's, the network's or the broadcast address in network %s", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s is the gateway's, the network's or the broadcast address in network %s", a, p.network),
 			Remedy: remedy}
 	}
 	return nil
@@ -162,24 +162,24 @@ func (p *Pool) Usable(a netip.Addr) error {
 // of a route or because a physical host or a guest may have it.
 func (p *Pool) grants(a netip.Addr, namespace string) error {
 	if p.nat.Withholds(a, namespace) {
-		return &model.Problem{Reason: fmt.Sprintf("%s is for a router in spec.nat of network %s", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s is for a router in spec.nat of network %s", a, p.network),
 			Remedy: "ask for another address"}
 	}
 	inRange, nextHop := p.nextHops[a]
 	if nextHop && !p.hasRouters(namespace) {
-		return &model.Problem{Reason: fmt.Sprintf("%s is the next hop of a route of network %s", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s is the next hop of a route of network %s", a, p.network),
 			Remedy: fmt.Sprintf("ask for another address, or ask an administrator to give Namespace %s the role Router in the Network's spec.grants", namespace)}
 	}
 	if slices.Contains(p.nodes, a) {
-		return &model.Problem{Reason: fmt.Sprintf("%s is the address of a node", a),
+		return &model.Problem{Cause: fmt.Sprintf("%s is the address of a node", a),
 			Remedy: "ask for another one"}
 	}
 	if p.external && !p.member.AnyAddress && !inRange && !p.Allocates(a) {
-		return &model.Problem{Reason: fmt.Sprintf("%s is left to the hosts behind the external port of network %s", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s is left to the hosts behind the external port of network %s", a, p.network),
 			Remedy: "ask for an address that is in the Network's spec.allocation.ranges and not excluded, or ask an administrator for portSecurity: MAC"}
 	}
 	if p.anySubnet() && !p.external && !p.member.AnyAddress {
-		return &model.Problem{Reason: fmt.Sprintf("%s may belong to a guest, because network %s has no prefixes", a, p.network),
+		return &model.Problem{Cause: fmt.Sprintf("%s may belong to a guest, because network %s has no prefixes", a, p.network),
 			Remedy: "ask an administrator for spec.prefixes, or for portSecurity: MAC"}
 	}
 	return nil

@@ -66,10 +66,10 @@ func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 		case e == nil:
 			understood = d.object(&o)
 		case e.TooLarge:
-			problem := model.Problem{Reason: e.Reason, Remedy: e.Remedy, Is: boundedfile.ErrTooLarge}
+			problem := model.Problem{Cause: e.Cause, Remedy: e.Remedy, Is: boundedfile.ErrTooLarge}
 			return content{errors: []Error{{Position{file, e.Line}, problem}}, unreadable: true, hidesPolicy: true}
 		default:
-			d.unreadable(e.Line, e.Remedy, "%s", e.Reason)
+			d.unreadable(e.Line, e.Remedy, "%s", e.Cause)
 		}
 		if d.failures > failures && d.mayHidePolicy(&o, understood) {
 			d.c.hidesPolicy = true
@@ -78,7 +78,7 @@ func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 	}
 	if more := d.failures - maxErrors; more > 0 {
 		last := &d.c.errors[maxErrors-1]
-		last.Reason += fmt.Sprintf(" (and %d more errors in this file)", more)
+		last.Cause += fmt.Sprintf(" (and %d more errors in this file)", more)
 	}
 	return d.c
 }
@@ -87,7 +87,7 @@ func decode(file string, objects iter.Seq[yamlfile.Object]) content {
 // be read.
 func (d *decoder) unreadable(line int, remedy, format string, args ...any) {
 	d.c.unreadable = true
-	d.fail(line, model.Problem{Reason: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid})
+	d.fail(line, model.Problem{Cause: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid})
 }
 
 func (d *decoder) fail(line int, p model.Problem) {
@@ -127,7 +127,7 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 			want = model.KindPolicy + " with apiVersion " + policy.APIVersion
 		}
 		d.fail(at(field), model.Problem{
-			Object: ref, Field: field, Reason: fmt.Sprintf("%q is not supported", value),
+			Object: ref, Field: field, Cause: fmt.Sprintf("%q is not supported", value),
 			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrInvalid,
 		})
 		return false
@@ -179,7 +179,7 @@ func policyNamespace(ref model.Ref) (field, name string) {
 }
 
 func duplicate(ref model.Ref, first Position) model.Problem {
-	return model.Problem{Object: ref, Reason: "it is already defined at " + first.String(), Remedy: "delete one of the two", Is: model.ErrDuplicate, Holder: ref}
+	return model.Problem{Object: ref, Cause: "it is already defined at " + first.String(), Remedy: "delete one of the two", Is: model.ErrDuplicate, Holder: ref}
 }
 
 // strict decodes the JSON text raw into the API object o, and returns a problem for each unknown field or
@@ -187,10 +187,10 @@ func duplicate(ref model.Ref, first Position) model.Problem {
 func strict(raw []byte, ref model.Ref, o any) []model.Problem {
 	unfit, err := json.UnmarshalStrict(raw, o, json.DisallowUnknownFields) // yamlfile has refused duplicate keys
 	if err != nil {
-		p := model.Problem{Object: ref, Reason: err.Error(), Is: model.ErrInvalid}
+		p := model.Problem{Object: ref, Cause: err.Error(), Is: model.ErrInvalid}
 		if te, ok := errors.AsType[*gojson.UnmarshalTypeError](err); ok {
 			p.Field = te.Field
-			p.Reason = "unexpected " + te.Value
+			p.Cause = "unexpected " + te.Value
 			p.Remedy = "give a " + jsonType(te)
 			if te.Value == "bool" && jsonType(te) == "string" {
 				p.Remedy = `put the value in quotes: YAML reads off, on, yes, no, y and n as booleans`
@@ -201,7 +201,7 @@ func strict(raw []byte, ref model.Ref, o any) []model.Problem {
 	}
 	list := make([]model.Problem, 0, len(unfit))
 	for _, e := range unfit {
-		p := model.Problem{Object: ref, Reason: "unknown field", Remedy: "remove the field or fix its spelling", Is: model.ErrInvalid}
+		p := model.Problem{Object: ref, Cause: "unknown field", Remedy: "remove the field or fix its spelling", Is: model.ErrInvalid}
 		if f := json.FieldError(nil); errors.As(e, &f) {
 			p.Field = f.FieldPath()
 		}

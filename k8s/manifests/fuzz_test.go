@@ -65,7 +65,7 @@ func checkDecode(t *testing.T, text []byte) {
 		if e.Line < 1 || e.Line > lines {
 			t.Fatalf("an error names line %d, but the text has %d lines: %v", e.Line, lines, e)
 		}
-		if e.Reason == "" || e.Is == nil {
+		if e.Cause == "" || e.Is == nil {
 			t.Fatalf("an error has no reason or no sentinel: %+v", e)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 func keepClosed(objects, before map[model.Ref]*object, file string) (errs []Error) {
 	waits := func(o *object, what string) {
 		errs = append(errs, Error{o.pos, model.Problem{Object: o.ref, Is: model.ErrInvalid,
-			Reason: what + " waits, because " + file + " is refused and may hold a policy for it",
+			Cause:  what + " waits, because " + file + " is refused and may hold a policy for it",
 			Remedy: "correct or remove that file"}})
 	}
 	for ref, o := range objects {

@@ -95,7 +95,7 @@ func TestARepeatedObjectHidesOnlyADifferentPolicy(t *testing.T) {
 		dir := t.TempDir()
 		write(t, dir, "all.yaml", lab+"---\n"+c.first+"---\n"+c.second)
 		s, errs := Load(dir)
-		if len(s.HiddenPolicies) != c.hidden || len(errs) != 1 || !strings.Contains(errs[0].Reason, "already defined") {
+		if len(s.HiddenPolicies) != c.hidden || len(errs) != 1 || !strings.Contains(errs[0].Cause, "already defined") {
 			t.Errorf("%s: got %d files that hide a policy, want %d; errors: %v", c.second, len(s.HiddenPolicies), c.hidden, errs)
 		}
 	}

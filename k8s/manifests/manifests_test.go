@@ -208,7 +208,7 @@ func TestErrorsSayWhere(t *testing.T) {
 				t.Error("the valid file was not accepted")
 			}
 			for _, e := range errs {
-				if e.Unwrap() == nil || e.Reason == "" {
+				if e.Unwrap() == nil || e.Cause == "" {
 					t.Errorf("an error has no reason or no sentinel: %+v", e)
 				}
 			}

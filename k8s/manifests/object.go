@@ -57,12 +57,12 @@ func parseNetwork(raw []byte, ref model.Ref, o *object) []model.Problem {
 		return p
 	}
 	if in.Spec.NAT != nil {
-		return []model.Problem{{Object: ref, Field: "spec.nat", Reason: "picot runs no routers without the Kubernetes API",
+		return []model.Problem{{Object: ref, Field: "spec.nat", Cause: "picot runs no routers without the Kubernetes API",
 			Remedy: "remove the field, and name your own router in spec.routes", Is: model.ErrInvalid}}
 	}
 	v, p := resolve.ParseNetwork(&in)
 	if v.External.NodeSelector != "" {
-		p = append(p, model.Problem{Object: ref, Field: "spec.external.nodeSelector", Reason: "nodes have no labels without the Kubernetes API",
+		p = append(p, model.Problem{Object: ref, Field: "spec.external.nodeSelector", Cause: "nodes have no labels without the Kubernetes API",
 			Remedy: "remove the field, or run the agents without --manifests", Is: model.ErrInvalid})
 	}
 	o.network = &v
@@ -136,7 +136,7 @@ func parseFDB(raw []byte, ref model.Ref, o *object) []model.Problem {
 	}
 	k, v, ok, p := resolve.ParseFDB(&in)
 	if !ok && len(p) == 0 {
-		p = []model.Problem{{Object: ref, Field: "status.managingNode", Reason: noOwner, Remedy: "add the node that owns it", Is: model.ErrInvalid}}
+		p = []model.Problem{{Object: ref, Field: "status.managingNode", Cause: noOwner, Remedy: "add the node that owns it", Is: model.ErrInvalid}}
 	}
 	o.binding = &resolve.Explicit{Key: k, Binding: v}
 	return p
@@ -149,7 +149,7 @@ func parseNeighbor(raw []byte, ref model.Ref, o *object) []model.Problem {
 	}
 	k, v, ok, p := resolve.ParseNeighbor(&in)
 	if !ok && len(p) == 0 {
-		p = []model.Problem{{Object: ref, Field: "status", Reason: noOwner, Remedy: "add status.mac and status.managingNode", Is: model.ErrInvalid}}
+		p = []model.Problem{{Object: ref, Field: "status", Cause: noOwner, Remedy: "add status.mac and status.managingNode", Is: model.ErrInvalid}}
 	}
 	o.binding = &resolve.Explicit{Key: k, Binding: v}
 	return p

@@ -122,7 +122,7 @@ func ioError(path string, err error, remedy string) Error {
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pe.Err // drop the file's path from the error text, because the returned Error prints the path itself
 	}
-	return Error{Position{File: path}, model.Problem{Reason: err.Error(), Remedy: remedy, Is: err}}
+	return Error{Position{File: path}, model.Problem{Cause: err.Error(), Remedy: remedy, Is: err}}
 }
 
 // list updates r.files from the directory listing. If the directory cannot be listed, all files stay.

@@ -25,7 +25,7 @@ func TestHugeAnnotationsAreCutAndReported(t *testing.T) {
 		if n := len(pod.Annotations[key]); n > cniapi.MaxAnnotation+1 {
 			t.Errorf("the cache has %d bytes of %s", n, key)
 		}
-		if found := absent(pod, nil); key == wellknown.NetworksAnnotation && (len(found) != 1 || !strings.Contains(found[0].cause, "longer than")) {
+		if found := absent(pod, nil); key == wellknown.NetworksAnnotation && (len(found) != 1 || !strings.Contains(found[0].Cause, "longer than")) {
 			t.Errorf("findings %v, want that the annotation is too long", found)
 		}
 	}

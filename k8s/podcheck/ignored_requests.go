@@ -137,8 +137,8 @@ func (c *checker) absentNetworks(ctx context.Context, vm *request.VM, pod *corev
 			network, _, named := strings.Cut(strings.TrimSpace(part), "=")
 			if named && !slices.ContainsFunc(has, func(a attached) bool { return string(a.Endpoint.Spec.Network) == network }) &&
 				!c.awaits(ctx, vm, pod, has, &cniapi.Selection{Network: network}) {
-				found = append(found, defect{missing: true, remedy: "add that interface, or correct the annotation",
-					cause: fmt.Sprintf("annotation %s names Network %.80s, in which the pod has no interface", key, network)})
+				found = append(found, defect{missing: true, Remedy: "add that interface, or correct the annotation",
+					Cause: fmt.Sprintf("annotation %s names Network %.80s, in which the pod has no interface", key, network)})
 				break
 			}
 		}

@@ -34,13 +34,13 @@ const (
 
 // defect is one problem with a pod's interfaces.
 type defect struct {
-	cause, remedy string
-	missing       bool   // missing is true if an interface of the pod is absent or does not work.
-	restart       bool   // restart is true if recreating the pod would fix the problem.
-	network       string // network is the interface's Network, if restart is true.
-	ifname        string // ifname is the name of a deleted interface.
-	byMultus      bool   // byMultus is true if the pod asks Multus for the interface.
-	minor         bool   // minor is true if the defect alone is only worth a note.
+	model.Fault
+	missing  bool   // missing is true if an interface of the pod is absent or does not work.
+	restart  bool   // restart is true if recreating the pod would fix the problem.
+	network  string // network is the interface's Network, if restart is true.
+	ifname   string // ifname is the name of a deleted interface.
+	byMultus bool   // byMultus is true if the pod asks Multus for the interface.
+	minor    bool   // minor is true if the defect alone is only worth a note.
 }
 
 // fault tracks a pod whose interfaces have a problem.
@@ -67,9 +67,9 @@ func podFinding(pod *corev1.Pod, defects []defect) finding.Finding {
 	f := finding.Finding{Code: finding.NetworkEndpointMissing, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name}, Severity: finding.Workload}
 	var causes, remedies []string
 	for _, d := range defects {
-		causes = append(causes, d.cause)
-		if d.remedy != "" && !slices.Contains(remedies, d.remedy) {
-			remedies = append(remedies, d.remedy)
+		causes = append(causes, d.Cause)
+		if d.Remedy != "" && !slices.Contains(remedies, d.Remedy) {
+			remedies = append(remedies, d.Remedy)
 		}
 		if d.missing {
 			f.Code = finding.NetworkInterfaceMissing
@@ -131,13 +131,13 @@ func (n Installation) explain(d defect) defect {
 	case !d.restart:
 	case len(problems) > 0:
 		d.restart = false
-		d.remedy = fmt.Sprintf("first fix %s on its node: %s", problems[0].Code, problems[0].Remedy)
+		d.Remedy = fmt.Sprintf("first fix %s on its node: %s", problems[0].Code, problems[0].Remedy)
 	case d.byMultus && n.NoMultus && n.NoChain:
-		return defect{missing: true, cause: noMultus, remedy: "install Multus on its node"}
+		return defect{missing: true, Cause: noMultus, Remedy: "install Multus on its node"}
 	case d.byMultus && n.NoMultus:
-		return defect{missing: true, cause: noMultus, remedy: fmt.Sprintf("ask for Network %s with the annotation %s", d.network, wellknown.NetworksAnnotation)}
+		return defect{missing: true, Cause: noMultus, Remedy: fmt.Sprintf("ask for Network %s with the annotation %s", d.network, wellknown.NetworksAnnotation)}
 	case !d.byMultus && n.NoChain && n.NoMultus:
-		return defect{missing: true, cause: "picot is installed for Multus, but the node does not run Multus", remedy: "set the chart's cni.multus to false"}
+		return defect{missing: true, Cause: "picot is installed for Multus, but the node does not run Multus", Remedy: "set the chart's cni.multus to false"}
 	case !d.byMultus && n.NoChain:
 		return needsMultus(d.network)
 	}
@@ -157,15 +157,15 @@ func (n Installation) checkSuccessor(pod *corev1.Pod, has []attached) finding.Li
 	if d.restart {
 		return nil
 	}
-	note := requestIgnored(pod, fmt.Sprintf("a pod that replaces it would lack %s, because %s", has[0].Interface, d.cause), d.remedy)
+	note := requestIgnored(pod, fmt.Sprintf("a pod that replaces it would lack %s, because %s", has[0].Interface, d.Cause), d.Remedy)
 	note.Severity = finding.Note
 	return finding.List{note}
 }
 
 // needsMultus returns the defect of a pod that has picot's annotation on a node with Multus.
 func needsMultus(network string) defect {
-	return defect{missing: true, cause: "annotation " + wellknown.NetworksAnnotation + " has no effect with Multus",
-		remedy: fmt.Sprintf("ask for Network %s with a NetworkAttachmentDefinition and the annotation %s", network, multusNetworksKey)}
+	return defect{missing: true, Cause: "annotation " + wellknown.NetworksAnnotation + " has no effect with Multus",
+		Remedy: fmt.Sprintf("ask for Network %s with a NetworkAttachmentDefinition and the annotation %s", network, multusNetworksKey)}
 }
 
 // unmet returns a defect for each request in picot's annotations that the pod's interfaces do not meet.
@@ -187,9 +187,9 @@ func absent(pod *corev1.Pod, has []attached) (found []defect) {
 	wants, err := cniapi.ParseNetworks(pod.Annotations[wellknown.NetworksAnnotation])
 	switch {
 	case err != nil:
-		return []defect{{missing: true, cause: fmt.Sprintf("invalid annotation %s: %v", wellknown.NetworksAnnotation, err), remedy: "correct the annotation"}}
+		return []defect{{missing: true, Cause: fmt.Sprintf("invalid annotation %s: %v", wellknown.NetworksAnnotation, err), Remedy: "correct the annotation"}}
 	case len(wants) > 0 && pod.Spec.HostNetwork:
-		return []defect{{missing: true, cause: "annotation " + wellknown.NetworksAnnotation + " has no effect on a pod with hostNetwork", remedy: "remove one of the two"}}
+		return []defect{{missing: true, Cause: "annotation " + wellknown.NetworksAnnotation + " has no effect on a pod with hostNetwork", Remedy: "remove one of the two"}}
 	}
 	for _, w := range wants {
 		i := slices.IndexFunc(has, func(a attached) bool { return a.Endpoint.Name == cniapi.EndpointName(pod.Name, w.Interface) })
@@ -200,11 +200,11 @@ func absent(pod *corev1.Pod, has []attached) (found []defect) {
 			return []defect{needsMultus(w.Network)}
 		}
 		if i >= 0 {
-			found = append(found, defect{missing: true, restart: true, network: w.Network, remedy: recreatePod, cause: fmt.Sprintf(
+			found = append(found, defect{missing: true, restart: true, network: w.Network, Remedy: recreatePod, Cause: fmt.Sprintf(
 				"interface %s has another Network, MAC or address than the annotation %s asks for", w.Interface, wellknown.NetworksAnnotation)})
 			continue
 		}
-		found = append(found, defect{missing: true, restart: true, network: w.Network, remedy: recreatePod, cause: fmt.Sprintf(
+		found = append(found, defect{missing: true, restart: true, network: w.Network, Remedy: recreatePod, Cause: fmt.Sprintf(
 			"no interface %s in Network %s, because picot was not ready on the node when the pod started, or the annotation %s was changed later",
 			w.Interface, w.Network, wellknown.NetworksAnnotation)})
 	}
@@ -235,15 +235,15 @@ func (c *checker) broken(pod *corev1.Pod, has []attached) (found []defect) {
 		switch {
 		case a.Lost():
 			found = append(found, defect{missing: true, restart: true, network: string(a.Endpoint.Spec.Network), ifname: cniapi.CardOf(a.Interface),
-				byMultus: attachedByMultus(pod), remedy: recreatePod, cause: name + " was deleted"})
+				byMultus: attachedByMultus(pod), Remedy: recreatePod, Cause: name + " was deleted"})
 		case len(problems) > 0:
-			found = append(found, defect{missing: true, cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Reason), remedy: finding.Of(problems[0]).Remedy})
+			found = append(found, defect{missing: true, Cause: fmt.Sprintf("%s does not work: %s", name, problems[0].Cause), Remedy: finding.Of(problems[0]).Remedy})
 		case ready != nil && !e.Status.Connected():
 			// The condition's message ends with its own remedy.
-			found = append(found, defect{missing: true, cause: name + ": " + ready.Message})
+			found = append(found, defect{missing: true, Cause: name + ": " + ready.Message})
 		case a.err != nil:
-			found = append(found, defect{cause: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err),
-				remedy: "remove that cause, or recreate the pod"})
+			found = append(found, defect{Cause: fmt.Sprintf("%s works, but its deleted NetworkEndpoint cannot be recreated: %v", name, a.err),
+				Remedy: "remove that cause, or recreate the pod"})
 		}
 	}
 	return found

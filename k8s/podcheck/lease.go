@@ -65,8 +65,8 @@ func defaultRouteToNowhere(n *model.Network, e *model.Endpoint) []defect {
 		remedy = enableNAT + ", or remove the request"
 	}
 	return []defect{{
-		cause:  fmt.Sprintf("it asks for a default route through the gateway of Network %s, which has no routes", n.Name),
-		remedy: remedy,
+		Cause:  fmt.Sprintf("it asks for a default route through the gateway of Network %s, which has no routes", n.Name),
+		Remedy: remedy,
 	}}
 }
 
@@ -79,8 +79,8 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 		// A default route to the gateway replaces the routes that are left out.
 		if o.LeftOut.IsValid() && !n.Gateway.Has(o.Router) {
 			found = append(found, defect{
-				cause:  fmt.Sprintf("Network %s has too many routes for a guest, so those from %s on are left out", n.Name, o.LeftOut),
-				remedy: "merge the Network's routes into wider ones, or ask for a default route",
+				Cause:  fmt.Sprintf("Network %s has too many routes for a guest, so those from %s on are left out", n.Name, o.LeftOut),
+				Remedy: "merge the Network's routes into wider ones, or ask for a default route",
 			})
 		}
 	}
@@ -92,8 +92,8 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 	}
 	if gets6 && n.External.Enabled() && hostroutes.HasRoutes(n, netip.IPv6Unspecified()) {
 		found = append(found, defect{
-			cause:  fmt.Sprintf("only the LAN's router can give a guest the IPv6 routes of Network %s", n.Name),
-			remedy: "set spec.dhcp.routerAdvertisements of the Network to Network",
+			Cause:  fmt.Sprintf("only the LAN's router can give a guest the IPv6 routes of Network %s", n.Name),
+			Remedy: "set spec.dhcp.routerAdvertisements of the Network to Network",
 		})
 	}
 	addRoute := "add a route to spec.routes of the Network"
@@ -104,8 +104,8 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 		getsFamily := (server.Is4() && gets4) || (server.Is6() && gets6)
 		if getsFamily && !g.Reaches(server) {
 			found = append(found, defect{
-				cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
-				remedy: addRoute + ", or change its spec.dhcp.dnsServers",
+				Cause:  fmt.Sprintf("Network %s has no route to its name server %s", n.Name, server),
+				Remedy: addRoute + ", or change its spec.dhcp.dnsServers",
 			})
 		}
 	}
@@ -126,7 +126,7 @@ func unleased(vm *request.VM, has []attached, networks map[string]*model.Network
 		dnsLost = dnsLost && leased && len(n.DHCP.DNSServers) == 0
 		x := vm.Instance.Interface(a.Interface)
 		add := func(reason, remedy string) {
-			found = append(found, defect{cause: fmt.Sprintf("the guest does not get the dhcpOptions of interface %s, because %s", x.Name, reason), remedy: remedy})
+			found = append(found, defect{Cause: fmt.Sprintf("the guest does not get the dhcpOptions of interface %s, because %s", x.Name, reason), Remedy: remedy})
 		}
 		switch {
 		case x.DHCPOptions == nil && x.DHCPProblem == nil:
@@ -135,13 +135,13 @@ func unleased(vm *request.VM, has []attached, networks map[string]*model.Network
 		case !leased:
 			add("it has no IPv4 address from picot", "remove the options, or ask for an address")
 		case x.DHCPProblem != nil:
-			add(x.DHCPProblem.Reason, x.DHCPProblem.Remedy+", and "+request.RestartVM)
+			add(x.DHCPProblem.Cause, x.DHCPProblem.Remedy+", and "+request.RestartVM)
 		}
 	}
 	if dnsLost && len(has) > 0 {
 		found = append(found, defect{
-			cause:  "picot's DHCP server does not offer the name servers in the VM's dnsConfig",
-			remedy: "list them in spec.dhcp.dnsServers of the Network",
+			Cause:  "picot's DHCP server does not offer the name servers in the VM's dnsConfig",
+			Remedy: "list them in spec.dhcp.dnsServers of the Network",
 		})
 	}
 	return found

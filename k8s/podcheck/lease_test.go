@@ -71,7 +71,7 @@ func TestOnlySettingsThatAGuestMissesAreDefects(t *testing.T) {
 		n := &model.Network{Prefixes: []netip.Prefix{prefix("10.0.0.0/24")}, Gateway: model.Gateway{Addresses: []netip.Addr{addr("10.0.0.1")}}}
 		c.change(n)
 		got := undeliveredToGuest(n, &model.Endpoint{Addresses: []netip.Addr{addr("10.0.0.9")}})
-		found := len(got) == 1 && strings.Contains(got[0].cause, c.want)
+		found := len(got) == 1 && strings.Contains(got[0].Cause, c.want)
 		if (c.want == "" && len(got) > 0) || (c.want != "" && !found) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}

@@ -22,8 +22,9 @@ import (
 
 // refusedMigration is the last failed ADD of a migration's target pod.
 type refusedMigration struct {
-	ifname, cause, advice string
-	at                    time.Time
+	ifname string
+	model.Fault
+	at time.Time
 }
 
 // noteRefusedMigration remembers a failed ADD if its pod is the target of a migration. It returns the advice that
@@ -39,7 +40,7 @@ func (s *Checker) noteRefusedMigration(r *cniapi.Request, pod *corev1.Pod) strin
 	}
 	advice := fmt.Sprintf("the migration finishes once that is corrected, and delays other migrations until then; to give it up, run virtctl migrate-cancel -n %s %s",
 		usertext.Shell(pod.Namespace), usertext.Shell(vm.Name))
-	s.refusedMigrations.Store(pod.UID, refusedMigration{r.Interface, strings.ToValidUTF8(request.Cut(r.Error, maxText), ""), advice, time.Now()})
+	s.refusedMigrations.Store(pod.UID, refusedMigration{r.Interface, model.Fault{Cause: strings.ToValidUTF8(request.Cut(r.Error, maxText), ""), Remedy: advice}, time.Now()})
 	s.scheduleCheck()
 	return advice
 }
@@ -57,8 +58,8 @@ func (c *checker) checkMigration(pod *corev1.Pod, has []attached) finding.List {
 	}
 	return finding.List{{
 		Code: finding.MigrationRefused, Severity: finding.Workload, Object: model.Ref{Kind: "Pod", Namespace: pod.Namespace, Name: pod.Name},
-		Cause:  fmt.Sprintf("a VM cannot migrate to this pod, because picot refuses its interface %s: %s", refused.ifname, refused.cause),
-		Remedy: refused.advice,
+		Cause:  fmt.Sprintf("a VM cannot migrate to this pod, because picot refuses its interface %s: %s", refused.ifname, refused.Cause),
+		Remedy: refused.Remedy,
 	}}
 }
 

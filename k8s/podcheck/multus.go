@@ -63,8 +63,8 @@ func (c *checker) absentFromMultus(ctx context.Context, pod *corev1.Pod, has []a
 			cause = "a pod with hostNetwork gets none"
 			remedy = "remove one of the two"
 		}
-		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: networks[0], byMultus: true, remedy: remedy,
-			cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s, because %s", name, cause)})
+		found = append(found, defect{missing: true, restart: !pod.Spec.HostNetwork, network: networks[0], byMultus: true, Remedy: remedy,
+			Cause: fmt.Sprintf("no interface for NetworkAttachmentDefinition %s, because %s", name, cause)})
 	}
 	return found
 }

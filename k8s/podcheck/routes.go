@@ -172,7 +172,7 @@ func (c *checker) checkRoutes(ctx context.Context, pod *corev1.Pod, has []attach
 			missing = append(missing, to.String())
 		}
 		if len(missing) > 0 {
-			now.defects = append(now.defects, defect{cause: tables[i].lacks(finding.Names(missing, maxListed)), remedy: recreatePod})
+			now.defects = append(now.defects, defect{Cause: tables[i].lacks(finding.Names(missing, maxListed)), Remedy: recreatePod})
 		}
 	}
 	return now
@@ -202,9 +202,9 @@ func absentFamilies(t *routeTable) []defect {
 		return nil
 	}
 	return []defect{{
-		cause: fmt.Sprintf("interface %s has no address in the family of %s, so it lacks the routes that Network %s gives a new pod there",
+		Cause: fmt.Sprintf("interface %s has no address in the family of %s, so it lacks the routes that Network %s gives a new pod there",
 			t.record.Interface, prefix, t.network.Name),
-		remedy: recreatePod, minor: !hostroutes.HasRoutes(t.network, prefix.Addr()),
+		Remedy: recreatePod, minor: !hostroutes.HasRoutes(t.network, prefix.Addr()),
 	}}
 }
 

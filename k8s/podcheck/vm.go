@@ -39,7 +39,7 @@ func (c *checker) checkVM(ctx context.Context, vm *request.VM, pod *corev1.Pod, 
 	}
 	labels := maps.Collect(profileOf(pod).Labels())
 	for _, d := range slices.Concat(strayLabels(vm, rules, labels, has[0].Endpoint.Spec.PodLabels), unleased(vm, has, networks)) {
-		found = append(found, requestIgnored(pod, d.cause, d.remedy))
+		found = append(found, requestIgnored(pod, d.Cause, d.Remedy))
 	}
 	if err := c.nextStart(ctx, vm, pod, has); err != nil {
 		for i := range found {
@@ -63,15 +63,15 @@ func (c *checker) absentFromVM(ctx context.Context, vm *request.VM, pod *corev1.
 		if i < 0 {
 			if !c.awaits(ctx, vm, pod, has, &w) {
 				found = append(found, defect{missing: true,
-					cause:  fmt.Sprintf("annotation %s in %s has an entry for an %s, but the VM has no such interface of picot", wellknown.NetworksAnnotation, place, w.Target()),
-					remedy: `set "interface" to a name in the VM's spec.networks, or "name" to that interface's Network` + describeInterfaces(vm, has)})
+					Cause:  fmt.Sprintf("annotation %s in %s has an entry for an %s, but the VM has no such interface of picot", wellknown.NetworksAnnotation, place, w.Target()),
+					Remedy: `set "interface" to a name in the VM's spec.networks, or "name" to that interface's Network` + describeInterfaces(vm, has)})
 			}
 			continue
 		}
 		e, target := &has[i].Endpoint.Spec, w.Target()
 		w.Network = string(e.Network)
 		if !satisfies(e, &w) {
-			found = append(found, defect{missing: true, remedy: request.RestartVM, cause: fmt.Sprintf(
+			found = append(found, defect{missing: true, Remedy: request.RestartVM, Cause: fmt.Sprintf(
 				"%s has another MAC or address than the annotation %s in %s asks for", target, wellknown.NetworksAnnotation, place)})
 		}
 	}

@@ -142,8 +142,8 @@ func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]stri
 			d = unevenLabel(vm, &r, key, inEffect)
 		} else {
 			key = r.disputed(restarted, meant)
-			d.cause = fmt.Sprintf("%s selects by the label %s, which does not reach the pod from metadata of the VirtualMachine", r.name, key)
-			d.remedy = "set it in spec.template.metadata, and " + request.RestartVM
+			d.Cause = fmt.Sprintf("%s selects by the label %s, which does not reach the pod from metadata of the VirtualMachine", r.name, key)
+			d.Remedy = "set it in spec.template.metadata, and " + request.RestartVM
 		}
 		if !reported[key] && len(found) < maxStrayLabels {
 			reported[key] = true
@@ -156,19 +156,19 @@ func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]stri
 // unevenLabel returns the defect of a label that differs between a VM's pod, its instance and its template.
 func unevenLabel(vm *request.VM, r *labelRule, key string, pod map[string]string) defect {
 	d := defect{
-		cause: fmt.Sprintf("%s selects by the label %s, which is %s for the running pod, %s after a migration", r.name, key,
+		Cause: fmt.Sprintf("%s selects by the label %s, which is %s for the running pod, %s after a migration", r.name, key,
 			describeLabel(pod, key), describeLabel(vm.Instance.Labels, key)),
-		remedy: "give it the same value on the pod and the VirtualMachineInstance",
+		Remedy: "give it the same value on the pod and the VirtualMachineInstance",
 	}
 	if vm.Machine != nil {
-		d.cause += ", and " + describeLabel(vm.Machine.TemplateLabels, key) + " after a restart"
-		d.remedy += ", and in spec.template.metadata of the VirtualMachine"
+		d.Cause += ", and " + describeLabel(vm.Machine.TemplateLabels, key) + " after a restart"
+		d.Remedy += ", and in spec.template.metadata of the VirtualMachine"
 	}
 	switch {
 	case r.grant && vm.Machine != nil:
-		d.remedy = "set it in spec.template.metadata of the VirtualMachine, and " + request.RestartVM
+		d.Remedy = "set it in spec.template.metadata of the VirtualMachine, and " + request.RestartVM
 	case r.grant:
-		d.remedy = "recreate the VirtualMachineInstance with the right label"
+		d.Remedy = "recreate the VirtualMachineInstance with the right label"
 	}
 	return d
 }

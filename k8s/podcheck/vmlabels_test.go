@@ -55,7 +55,7 @@ func TestLabelWithoutLastingEffectIsReported(t *testing.T) {
 		got := strayLabels(vm, labelRules(&c.network, []model.Policy{c.policy}, "default"), c.pod, c.atStart)
 		text := ""
 		for _, d := range got {
-			text += d.cause + ": " + d.remedy
+			text += d.Cause + ": " + d.Remedy
 		}
 		if len(got) != min(len(c.want), 1) || !strings.Contains(text, c.want) {
 			t.Errorf("%s: got %q, want %q", name, text, c.want)

@@ -100,7 +100,7 @@ type parser struct {
 
 func (p *parser) invalid(field, remedy, format string, args ...any) {
 	if p.problems == nil {
-		p.problems = []model.Problem{{Object: p.key.Ref(), Field: field, Reason: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid}}
+		p.problems = []model.Problem{{Object: p.key.Ref(), Field: field, Cause: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid}}
 	}
 }
 

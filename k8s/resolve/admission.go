@@ -31,7 +31,7 @@ func Joined(o *v1alpha1.NetworkEndpoint) bool {
 func (n *networkRow) parseSelector(o *v1alpha1.Network) []model.Problem {
 	problem := func(reason string) []model.Problem {
 		return []model.Problem{{Object: networkRef(o.Name), Field: "spec.namespaceSelector", Is: model.ErrNotSelected, Kept: true,
-			Reason: "no new endpoint can join: " + reason, Remedy: "select the namespaces by their labels, or write {} for all"}}
+			Cause: "no new endpoint can join: " + reason, Remedy: "select the namespaces by their labels, or write {} for all"}}
 	}
 	if o.Spec.NamespaceSelector == nil {
 		return problem("the selector is missing")
@@ -103,17 +103,17 @@ func (r *Resolver) admissionProblems(e *Endpoint) []model.Problem {
 	p.Field = "spec.network"
 	p.Kept = e.Admitted
 	if p.Kept {
-		p.Reason += "; the endpoint joined earlier and stays connected"
+		p.Cause += "; the endpoint joined earlier and stays connected"
 		p.Remedy = "delete its workload to disconnect it, or select the namespace again"
 	}
 	return []model.Problem{p}
 }
 
 func (n *networkRow) notSelected(network, namespace string) model.Problem {
-	p := model.Problem{Is: model.ErrNotSelected, Reason: fmt.Sprintf("Network %s does not select Namespace %s", network, namespace),
+	p := model.Problem{Is: model.ErrNotSelected, Cause: fmt.Sprintf("Network %s does not select Namespace %s", network, namespace),
 		Remedy: "ask an administrator to add it to the Network's spec.namespaceSelector"}
 	if n.selector == nil {
-		p.Reason = fmt.Sprintf("Network %s has a missing or invalid namespaceSelector", network)
+		p.Cause = fmt.Sprintf("Network %s has a missing or invalid namespaceSelector", network)
 		p.Remedy = "ask an administrator to select the namespaces that may join"
 	}
 	if n.NAT.Inactive() && namespace == wellknown.NATNamespace {
@@ -156,7 +156,7 @@ func (r *Resolver) CheckNotDeleted(network, namespace string) error {
 }
 
 func beingDeleted(network string) model.Problem {
-	return model.Problem{Is: model.ErrUnknown, Reason: fmt.Sprintf("Network %s is being deleted", network),
+	return model.Problem{Is: model.ErrUnknown, Cause: fmt.Sprintf("Network %s is being deleted", network),
 		Remedy: "create it again when its last member is gone"}
 }
 

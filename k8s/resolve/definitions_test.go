@@ -233,7 +233,7 @@ func TestAPolicyReportsAFormerNetworkWhileItHasPodsThere(t *testing.T) {
 	r.reboot()
 	r.take()
 	ref := model.PolicyKey{Namespace: "shop", Name: "deny"}.Ref()
-	if list := r.problems[ref]; len(list) != 1 || !strings.Contains(list[0].Reason, "no longer leads to Network red") {
+	if list := r.problems[ref]; len(list) != 1 || !strings.Contains(list[0].Cause, "no longer leads to Network red") {
 		t.Errorf("with a pod in the former Network, the policy has the problems %v", list)
 	}
 	r.SetEndpoint(keyInShop("db"), nil)

@@ -99,7 +99,7 @@ func newEndpointRow(o *v1alpha1.NetworkEndpoint) *endpointRow {
 	if i := slices.IndexFunc(list, func(p model.Problem) bool { return p.Field == LabelsField }); i >= 0 {
 		p := list[i]
 		p.Kept = true
-		p.Reason += ", so each policy of the namespace in this Network isolates the endpoint"
+		p.Cause += ", so each policy of the namespace in this Network isolates the endpoint"
 		ignored = append(ignored, p)
 		list = slices.Delete(list, i, i+1)
 		v.InvalidLabels = true

@@ -219,7 +219,7 @@ func (r *Resolver) macConflict(e *Endpoint, n *model.Network) (p *model.Problem,
 		Remedy: "give each endpoint of a network its own MAC"}
 	if e.MAC == n.Gateway.MAC {
 		p.Holder = networkRef(n.Name)
-		p.Reason = fmt.Sprintf("%s is the gateway's MAC of %s", e.MAC, p.Holder)
+		p.Cause = fmt.Sprintf("%s is the gateway's MAC of %s", e.MAC, p.Holder)
 		return p, false
 	}
 	k := model.MACKey(e.Network, e.MAC)
@@ -268,7 +268,7 @@ func setUsedBy(p *model.Problem, address fmt.Stringer, n *model.Network, b *mode
 func setHolder(p *model.Problem, claim string, holder model.EndpointKey, where string) {
 	p.Holder = endpointRef(holder)
 	name := p.Holder.String() + where
-	p.Reason = claim + " by " + holder.NameFor(p.Object.Namespace, name)
+	p.Cause = claim + " by " + holder.NameFor(p.Object.Namespace, name)
 	if holder.Namespace != p.Object.Namespace {
 		p.Private = name
 	}
@@ -294,7 +294,7 @@ func securityProblem(e *Endpoint, level model.PortSecurity) *model.Problem {
 		return nil
 	}
 	return &model.Problem{Object: endpointRef(e.EndpointKey), Field: "spec.mac", Is: model.ErrInvalid,
-		Reason: fmt.Sprintf("the endpoint has no MAC, so port security %s would drop all its frames", level),
+		Cause:  fmt.Sprintf("the endpoint has no MAC, so port security %s would drop all its frames", level),
 		Remedy: fmt.Sprintf("recreate it with spec.mac, or give it portSecurity: None in spec.grants of Network %s", e.Network)}
 }
 

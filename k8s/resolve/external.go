@@ -93,5 +93,5 @@ func (r *Resolver) withOwnLink(n *networkRow, next *model.Network) []model.Probl
 	next.SetRoutes(nil) // without the port, they would need a gateway
 	holder := networkRef(owner.Name)
 	return []model.Problem{{Object: networkRef(n.Name), Field: "spec.external", Is: model.ErrLinkInUse, Holder: holder, Kept: true,
-		Reason: n.External.Link() + " is the external port of " + holder.String() + ", so this network has none", Remedy: "give each network its own device or VLAN"}}
+		Cause: n.External.Link() + " is the external port of " + holder.String() + ", so this network has none", Remedy: "give each network its own device or VLAN"}}
 }

@@ -66,7 +66,7 @@ func (r *Resolver) ForgetPrevious(kind string) {
 func markKept(list []model.Problem) []model.Problem {
 	for i := range list {
 		list[i].Kept = true
-		list[i].Reason += ", so the last valid state stays in effect"
+		list[i].Cause += ", so the last valid state stays in effect"
 	}
 	return list
 }
@@ -113,7 +113,7 @@ func (r *Resolver) withFreeGateway(n model.Network) (model.Network, []model.Prob
 		}
 		holder := endpointRef(b.Endpoint.EndpointKey)
 		list = append(list, model.Problem{Object: networkRef(n.Name), Field: "spec.gateway.addresses", Is: model.ErrDuplicate,
-			Holder: holder, Kept: true, Reason: fmt.Sprintf("%s is used by a workload, which keeps it", a), Private: holder.String(),
+			Holder: holder, Kept: true, Cause: fmt.Sprintf("%s is used by a workload, which keeps it", a), Private: holder.String(),
 			Remedy: "give the gateway another address"})
 		return true
 	})

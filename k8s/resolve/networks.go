@@ -76,7 +76,7 @@ func (r *Resolver) SetNetwork(name string, o *v1alpha1.Network) {
 	list = slices.DeleteFunc(list, func(p model.Problem) bool { return errors.Is(p.Is, model.ErrNoID) })
 	n.problems = slices.Concat(list, n.parseSelector(o))
 	if c := apimeta.FindStatusCondition(o.Status.Conditions, v1alpha1.ConditionOverlap); c != nil && c.Status == metav1.ConditionTrue {
-		n.problems = append(n.problems, model.Problem{Object: networkRef(name), Field: "spec.prefixes", Reason: c.Message, Is: model.ErrOverlap, Kept: true})
+		n.problems = append(n.problems, model.Problem{Object: networkRef(name), Field: "spec.prefixes", Cause: c.Message, Is: model.ErrOverlap, Kept: true})
 	}
 	r.putNetwork(name, n)
 }
@@ -144,7 +144,7 @@ func (r *Resolver) effectiveNetwork(n *networkRow, holders map[uint32]*networkRo
 	case n.requestsID() && holders[n.ID] != n:
 		holder := networkRef(holders[n.ID].Name)
 		return nil, append([]model.Problem{{Object: networkRef(n.Name), Field: "spec.id", Is: model.ErrDuplicate, Holder: holder,
-			Reason: fmt.Sprintf("id %d is used by %s", n.ID, holder), Remedy: "give each network a unique id"}}, n.problems...)
+			Cause: fmt.Sprintf("id %d is used by %s", n.ID, holder), Remedy: "give each network a unique id"}}, n.problems...)
 	case !n.valid:
 		return nil, n.problems
 	}
@@ -208,13 +208,13 @@ func (r *Resolver) missingNetwork(object model.Ref, network string) model.Proble
 	p := model.Problem{Object: object, Field: "spec.network", Is: model.ErrUnknown}
 	switch {
 	case r.networks[network] == nil:
-		p.Reason = fmt.Sprintf("Network %s does not exist", network)
+		p.Cause = fmt.Sprintf("Network %s does not exist", network)
 		p.Remedy = "create the Network, or give an existing one"
 	case len(r.NetworkProblems(network)) > 0:
-		p.Reason = fmt.Sprintf("Network %s was rejected", network)
+		p.Cause = fmt.Sprintf("Network %s was rejected", network)
 		p.Remedy = "fix the Network"
 	default:
-		p.Reason = fmt.Sprintf("Network %s has no id yet", network)
+		p.Cause = fmt.Sprintf("Network %s has no id yet", network)
 		p.Remedy = "wait until the controller has allocated one"
 	}
 	return p

@@ -150,7 +150,7 @@ func (r *Resolver) resolveNodes() {
 
 func overlapProblem(n, holder model.Node) model.Problem {
 	return model.Problem{Object: nodeRef(n.Name), Field: "spec.locator", Is: model.ErrDuplicate, Holder: nodeRef(holder.Name),
-		Reason: fmt.Sprintf("%s overlaps %s of SRv6Node %s", n.Locator, holder.Locator, holder.Name), Remedy: "give each node its own locator"}
+		Cause: fmt.Sprintf("%s overlaps %s of SRv6Node %s", n.Locator, holder.Locator, holder.Name), Remedy: "give each node its own locator"}
 }
 
 // locatorIndex finds overlapping locators without comparing all pairs. Its keys are the locators, and all

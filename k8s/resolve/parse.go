@@ -34,7 +34,7 @@ func ParseNetwork(o *v1alpha1.Network) (model.Network, []model.Problem) {
 	if id := cmp.Or(s.ID, o.Status.ID); id != 0 {
 		n.ID = uint32(p.rangeOf("spec.id", id, 1, v1alpha1.MaxID))
 	} else {
-		p.list = append(p.list, model.Problem{Object: p.object, Field: "spec.id", Reason: "the network has no id",
+		p.list = append(p.list, model.Problem{Object: p.object, Field: "spec.id", Cause: "the network has no id",
 			Remedy: "write one from 1 to 16777215; only the controller of a cluster allocates them", Is: model.ErrNoID})
 	}
 	for i, x := range s.Prefixes {

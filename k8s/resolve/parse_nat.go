@@ -47,7 +47,7 @@ func (p *problems) natAddresses(s *v1alpha1.NetworkSpec, n *model.Network) []net
 		case !n.PrefixOf(a).IsValid():
 			p.invalid(field, "list a free address inside them", "%s is outside spec.prefixes", a)
 		case wrong != nil:
-			p.invalid(field, "list a free address that a host can have", "%s", wrong.Reason)
+			p.invalid(field, "list a free address that a host can have", "%s", wrong.Cause)
 		case !slices.ContainsFunc(n.Gateway.Addresses, func(g netip.Addr) bool { return g.Is4() == a.Is4() }):
 			p.invalid(field, "add one to spec.gateway.addresses", "%s needs a gateway address of its family", a)
 		case slices.ContainsFunc(s.Routes, func(r v1alpha1.NetworkRoute) bool { return isDefaultRouteOf(r, a) }):

@@ -47,9 +47,9 @@ func keepWithoutRoutes(list []model.Problem) bool {
 	case len(list) != 1:
 		return false
 	case errors.Is(list[0].Is, model.ErrNAT):
-		list[0].Reason += ", so a node without an earlier state ignores spec.nat"
+		list[0].Cause += ", so a node without an earlier state ignores spec.nat"
 	case strings.HasPrefix(list[0].Field, "spec.routes"):
-		list[0].Reason += ", so a node without earlier routes uses none"
+		list[0].Cause += ", so a node without earlier routes uses none"
 	default:
 		return false
 	}
@@ -123,7 +123,7 @@ func (p *problems) nextHops(field string, in []v1alpha1.IPAddress, to netip.Pref
 		if a.Is4() != to.Addr().Is4() {
 			p.invalid(fmt.Sprintf("%s[%d]", field, i), "give a next hop of the same address family", "%s cannot be the next hop to %s", a, to)
 		} else if wrong := AddressProblem(p.object, field, a, n); wrong != nil {
-			p.invalid(fmt.Sprintf("%s[%d]", field, i), "give the address that the router has in this network", "%s", wrong.Reason)
+			p.invalid(fmt.Sprintf("%s[%d]", field, i), "give the address that the router has in this network", "%s", wrong.Cause)
 		}
 	}
 	return via

@@ -71,7 +71,7 @@ func (r *Resolver) targetProblems(p *model.Policy) (list []model.Problem) {
 	problem := func(remedy, format string, args ...any) {
 		if len(list) < maxPolicyProblems {
 			list = append(list, model.Problem{Object: p.Ref(), Field: policy.ForField, Is: model.ErrUnknown, Kept: true,
-				Reason: fmt.Sprintf(format, args...), Remedy: remedy})
+				Cause: fmt.Sprintf(format, args...), Remedy: remedy})
 		}
 	}
 	for _, target := range p.For {

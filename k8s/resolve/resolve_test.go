@@ -58,7 +58,7 @@ func wantProblems(t *testing.T, list []model.Problem, want ...string) {
 	var got []string
 	for _, p := range list {
 		got = append(got, p.Object.String()+" "+p.Field)
-		if p.Reason == "" || p.Is == nil {
+		if p.Cause == "" || p.Is == nil {
 			t.Errorf("a problem without reason or sentinel: %+v", p)
 		}
 	}

@@ -167,5 +167,5 @@ type problems struct {
 }
 
 func (p *problems) invalid(field, remedy, format string, args ...any) {
-	p.list = append(p.list, model.Problem{Object: p.object, Field: field, Reason: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid})
+	p.list = append(p.list, model.Problem{Object: p.object, Field: field, Cause: fmt.Sprintf(format, args...), Remedy: remedy, Is: model.ErrInvalid})
 }

@@ -203,5 +203,5 @@ func profileProblem(e *Endpoint) *model.Problem {
 		return nil
 	}
 	return &model.Problem{Object: endpointRef(e.EndpointKey), Field: LabelsField, Is: model.ErrInvalid,
-		Reason: "the workload has " + model.ProfileLimits, Remedy: "remove some labels"}
+		Cause: "the workload has " + model.ProfileLimits, Remedy: "remove some labels"}
 }

@@ -174,7 +174,7 @@ func (s *snapshot) addExplicit(k model.Key, b model.Binding) *model.Problem {
 		}
 	case k.MAC == n.Gateway.MAC:
 		return &model.Problem{Object: self, Field: "spec.mac", Is: model.ErrDuplicate, Holder: networkRef(n.Name),
-			Reason: fmt.Sprintf("%s is the gateway's MAC of %s", k.MAC, networkRef(n.Name)), Remedy: "delete the object"}
+			Cause: fmt.Sprintf("%s is the gateway's MAC of %s", k.MAC, networkRef(n.Name)), Remedy: "delete the object"}
 	}
 	held := s.store.Binding(k)
 	if held == nil {
@@ -193,10 +193,10 @@ func (s *snapshot) addExplicit(k model.Key, b model.Binding) *model.Problem {
 	switch {
 	case b.Static && b.MAC != held.MAC:
 		p.Field = "status.mac"
-		p.Reason = fmt.Sprintf("%s has the MAC %s of %s", k.IP, held.MAC, holder)
+		p.Cause = fmt.Sprintf("%s has the MAC %s of %s", k.IP, held.MAC, holder)
 	case b.Static && b.Node != held.Node:
 		p.Field = "status.managingNode"
-		p.Reason = fmt.Sprintf("%s on node %s already defines this binding", holder, held.Node)
+		p.Cause = fmt.Sprintf("%s on node %s already defines this binding", holder, held.Node)
 	default:
 		return nil
 	}

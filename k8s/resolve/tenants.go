@@ -121,7 +121,7 @@ func (r *Resolver) reportSize(namespace string) {
 	t.blamed = row.Name
 	r.setProblems(row.Ref(), append(slices.Clone(r.problems[row.Ref()]), model.Problem{
 		Object: row.Ref(), Is: errTooLarge, Kept: true, Remedy: "delete or shorten some policies of the namespace",
-		Reason: fmt.Sprintf("the policies of namespace %s have more than %d rules, peers, ports, prefixes and terms of selectors together, "+
+		Cause: fmt.Sprintf("the policies of namespace %s have more than %d rules, peers, ports, prefixes and terms of selectors together, "+
 			"so they isolate their pods and allow nothing", namespace, model.MaxNamespaceSize),
 	}))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/google/nftables/expr"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/nft"
 	"picot.dev/picot/k8s/destinations"
 )
@@ -23,15 +24,15 @@ type row struct {
 	prefixes []netip.Prefix
 	passes   bool
 	onlyDNS  bool // whether the row applies only to port 53 of TCP and UDP
-	// These two explain a rejection. The cause follows the destination's address.
-	cause, remedy string
+	// The fault explains a rejection. The cause follows the destination's address.
+	model.Fault
 }
 
 // notPublic is the row for all destinations that no other row has.
 func notPublic() row {
 	return row{
-		cause:  "is not a public address",
-		remedy: "if the members of all Networks may reach it, add it to the chart's value nat.allow",
+		Cause:  "is not a public address",
+		Remedy: "if the members of all Networks may reach it, add it to the chart's value nat.allow",
 	}
 }
 
@@ -46,15 +47,15 @@ func rows(c destinations.Config, nameServers []netip.Prefix) []row {
 	}
 	return []row{
 		{label: "dns", prefixes: nameServers, passes: true, onlyDNS: true},
-		{label: "deny", prefixes: c.Deny, cause: "is in the chart's value nat.deny", remedy: "if members may reach it, remove it from nat.deny"},
+		{label: "deny", prefixes: c.Deny, Cause: "is in the chart's value nat.deny", Remedy: "if members may reach it, remove it from nat.deny"},
 		{label: "allow", prefixes: c.Allow, passes: true},
-		{label: "cluster", prefixes: c.Cluster, cause: "is an address of the cluster", remedy: private.remedy},
+		{label: "cluster", prefixes: c.Cluster, Cause: "is an address of the cluster", Remedy: private.Remedy},
 		private,
 		{label: "public", prefixes: public, passes: true},
 		{
 			label: "ipv6", prefixes: []netip.Prefix{destinations.GlobalIPv6()},
-			cause:  "is an IPv6 address, and the chart's value nat.ipv6 is false",
-			remedy: "list your site's IPv6 prefixes in nat.deny, and set nat.ipv6 to true",
+			Cause:  "is an IPv6 address, and the chart's value nat.ipv6 is false",
+			Remedy: "list your site's IPv6 prefixes in nat.deny, and set nat.ipv6 to true",
 		},
 	}
 }

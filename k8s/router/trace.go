@@ -79,7 +79,7 @@ func (r *Router) Trace(frame []byte) (status.RouterStep, error) {
 		return drop(fmt.Sprintf("its route to %s leads to %s, and it forwards nothing from %s to %s", dst, out.Name, in.name, out.Name), routeRemedy)
 	}
 	if decision := filter.decide(dst, isDNS(frame, &l)); filter != nil && !decision.passes {
-		return drop(fmt.Sprintf("%s %s", dst, decision.cause), decision.remedy)
+		return drop(fmt.Sprintf("%s %s", dst, decision.Cause), decision.Remedy)
 	}
 	mtu := out.MTU
 	if route.MTU > 0 {

@@ -30,7 +30,7 @@ func (r *rig) collisionMAC(t *testing.T) {
 	if r.neighbor(t, net, "10.0.0.2") != nil {
 		t.Error("the refused endpoint got a Neighbor with the first endpoint's MAC")
 	}
-	if list := r.b.refusal(second); len(list) != 1 || !errors.Is(&list[0], model.ErrDuplicate) || !strings.Contains(list[0].Reason, first.Name) {
+	if list := r.b.refusal(second); len(list) != 1 || !errors.Is(&list[0], model.ErrDuplicate) || !strings.Contains(list[0].Cause, first.Name) {
 		t.Errorf("got the problems %v, want one duplicate that names the first endpoint", list)
 	}
 	r.b.mu.Lock()

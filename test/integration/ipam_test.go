@@ -305,7 +305,7 @@ func (r *rig) check(t *testing.T) {
 		testkit.Must(t, err)
 		for _, f := range report.Findings {
 			if f.Network == net {
-				list = append(list, f.Address+" "+f.Problem)
+				list = append(list, f.Address+" "+f.Cause)
 			}
 		}
 		if !slices.Contains(report.Usage, ipam.Usage{Network: net, Family: "IPv4", Taken: uint64(1 + len(list)), Size: 254}) {

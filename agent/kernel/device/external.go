@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/kernel/linkmon"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk/xdp"
 )
@@ -30,12 +31,12 @@ var (
 // ExternalError explains why a node cannot serve an external port.
 type ExternalError struct {
 	External
-	Reason, Remedy string
-	kind           error // ErrExternal or ErrNoCarrier
+	model.Fault
+	kind error // ErrExternal or ErrNoCarrier
 }
 
 func (e *ExternalError) Error() string {
-	return fmt.Sprintf("%s %v: %s: %s", e.External, e.kind, e.Reason, e.Remedy)
+	return fmt.Sprintf("%s %v: %v", e.External, e.kind, e.Fault)
 }
 
 func (e *ExternalError) Unwrap() error { return e.kind }
@@ -80,7 +81,7 @@ const (
 
 // Refuse returns an [ExternalError] that is an [ErrExternal].
 func (x External) Refuse(remedy, format string, args ...any) error {
-	return &ExternalError{x, fmt.Sprintf(format, args...), remedy, ErrExternal}
+	return &ExternalError{x, model.Fault{Cause: fmt.Sprintf(format, args...), Remedy: remedy}, ErrExternal}
 }
 
 // RefuseNativeUplink returns the error for a port without a VLAN whose device is an uplink of native SRv6.
@@ -130,7 +131,7 @@ func (x External) Check(k Kernel, n Node) error {
 	case !l.Admin:
 		return x.Refuse("set it up in the node's network configuration; it needs no address", "the device is down")
 	case !l.Up:
-		return &ExternalError{x, "the device has no carrier", "check its cable and the port of the switch", ErrNoCarrier}
+		return &ExternalError{x, model.Fault{Cause: "the device has no carrier", Remedy: "check its cable and the port of the switch"}, ErrNoCarrier}
 	}
 	return nil
 }

@@ -7,18 +7,15 @@ import (
 	"fmt"
 
 	"github.com/vishvananda/netlink"
+
+	"picot.dev/picot/internal/model"
 )
 
 // ErrUplink is wrapped by the error for a device that cannot be an uplink for native SRv6.
 var ErrUplink = errors.New("not usable for native SRv6")
 
 // UplinkError is the error of [CheckUplink].
-type UplinkError struct {
-	Device string // the kind and the name of the device
-	Remedy string
-}
-
-func (e *UplinkError) Error() string { return fmt.Sprintf("%s: %v: %s", e.Device, ErrUplink, e.Remedy) }
+type UplinkError struct{ model.Fault }
 
 // Unwrap returns [ErrUplink].
 func (*UplinkError) Unwrap() error { return ErrUplink }
@@ -29,7 +26,7 @@ func (*UplinkError) Unwrap() error { return ErrUplink }
 func CheckUplink(l, master netlink.Link) error {
 	name := l.Attrs().Name
 	refuse := func(what, remedy string) error {
-		return &UplinkError{Device: what + " " + name, Remedy: remedy}
+		return &UplinkError{Cause: fmt.Sprintf("%s %s: %v", what, name, ErrUplink), Remedy: remedy}
 	}
 	switch l.Type() {
 	case "vlan":

@@ -89,7 +89,7 @@ func (m *Manager) cutOffMembers() (list finding.List) {
 func unusableFinding(network, node string, err error) finding.Finding {
 	if refusal, ok := errors.AsType[*device.ExternalError](err); ok {
 		return problem(finding.ExternalPortUnusable, network,
-			fmt.Sprintf("node %s cannot open the external port on %s: %s", node, refusal.External, refusal.Reason), refusal.Remedy)
+			fmt.Sprintf("node %s cannot open the external port on %s: %s", node, refusal.External, refusal.Cause), refusal.Remedy)
 	}
 	remedy := "remove this cause"
 	if errors.Is(err, memlimit.ErrNoRoom) {

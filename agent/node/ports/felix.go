@@ -8,7 +8,6 @@ import (
 	"picot.dev/picot/agent/node/tables"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
-	"picot.dev/picot/internal/usertext"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -32,12 +31,10 @@ func (m *Manager) findFelix() {
 	name, removes := m.tables.State().FelixXDP(m.config.NodeName)
 	if removes {
 		found.Sign = model.Ref{Kind: model.KindFelix, Name: name}
-		found.Remedy = "kubectl patch felixconfigurations.crd.projectcalico.org " + usertext.Shell(name) + ` --type=merge -p '{"spec":{"xdpEnabled":false}}'`
 	}
 	if name == "" {
 		if _, err := os.Stat(xdp.LocalPath(m.config.FelixPin)); err == nil {
 			found.Sign = finding.File(m.config.FelixPin)
-			found.Remedy = "set xdpEnabled to false in Felix's configuration, unless Calico is gone; then remove " + m.config.FelixPin
 		}
 	}
 	if found != m.tables.Felix() {
@@ -59,7 +56,7 @@ func (m *Manager) felixFindings() finding.List {
 			return finding.List{{
 				Code: finding.PortsAvoidXDP, Object: felix.Sign, Severity: finding.Note,
 				Cause:  "pods get the driver af_packet, which is slower for small frames, because XDP programs would slow down Calico's Felix",
-				Remedy: "to get af_xdp: " + felix.Remedy,
+				Remedy: "to get af_xdp: " + felix.Remedy(),
 			}}
 		}
 	}

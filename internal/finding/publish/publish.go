@@ -76,17 +76,17 @@ type history struct {
 
 // version holds the parts of a finding whose change is worth another message.
 type version struct {
-	severity      finding.Severity
-	cause, remedy string
+	severity finding.Severity
+	model.Fault
 }
 
 // versionOf ignores the cause, whose details may change while the fault lasts. Only the cause of a rejected
 // object counts, because it changes when someone makes another mistake. Even then its digits are ignored, so that
 // an edit which moves the object to another line of its manifest is not logged.
 func versionOf(f finding.Finding) version {
-	v := version{severity: f.Severity, remedy: f.Remedy}
+	v := version{severity: f.Severity, Remedy: f.Remedy}
 	if f.Code.Rejected() {
-		v.cause = strings.Join(strings.FieldsFunc(f.Cause, unicode.IsDigit), "")
+		v.Cause = strings.Join(strings.FieldsFunc(f.Cause, unicode.IsDigit), "")
 	}
 	return v
 }
@@ -160,7 +160,7 @@ func (p *Publisher) publish(ctx context.Context, now time.Time, f finding.Findin
 			return
 		}
 		h.published[v] = time.Time{}
-		p.o.Log.Log(ctx, levelOf(f.Severity), "finding", "code", f.Code, "object", f.Object.String(), "cause", f.FullCause(), "remedy", f.Remedy)
+		p.o.Log.Log(ctx, levelOf(f.Severity), "finding", "code", f.Code, "object", f.Object.String(), "cause", f.Disclosed().Cause, "remedy", f.Remedy)
 	}
 	if p.o.Event == nil || f.Severity == finding.Note || now.Sub(h.published[v]) < repeatEvery {
 		return

@@ -181,7 +181,7 @@ func (in *Input) addListed(res *Reservation, a *cniapi.Attachment) error {
 			return refuseAllocateFrom(in.Pod, "%s is outside the prefixes of Network %s", ip, n.Name).Advise("choose an address in %v", n.Prefixes)
 		}
 		if p := resolve.AddressProblem(model.Ref{}, "", ip, &n); p != nil {
-			return refuseAllocateFrom(in.Pod, "%s", p.Reason).Advise("%s", p.Remedy)
+			return refuseAllocateFrom(in.Pod, "%s", p.Cause).Advise("%s", p.Remedy)
 		}
 		a.Addresses = append(a.Addresses, netip.PrefixFrom(ip, n.PrefixOf(ip).Bits()))
 	}

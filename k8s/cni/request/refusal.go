@@ -13,19 +13,10 @@ import (
 
 // Refusal tells why a pod does not get an interface.
 type Refusal struct {
-	Cause string
-	// Remedy is empty if picot knows none, or if Cause quotes an error that has its own.
-	Remedy string
+	// The remedy is also empty if the cause quotes an error that has its own.
+	model.Fault
 	// Temporary is true if the container runtime should try again later, and false for an invalid configuration.
 	Temporary bool
-}
-
-// Error joins the cause and the remedy.
-func (r *Refusal) Error() string {
-	if r.Remedy == "" {
-		return r.Cause
-	}
-	return r.Cause + ": " + r.Remedy
 }
 
 // Refuse returns the Refusal of an invalid configuration of the network or the pod. The arguments format its cause.
@@ -61,9 +52,7 @@ func RefusalOf(err error) *Refusal {
 		return r
 	}
 	if p, ok := errors.AsType[*model.Problem](err); ok {
-		cause := *p
-		cause.Remedy = ""
-		return &Refusal{Cause: cause.Error(), Remedy: p.Remedy}
+		return &Refusal{Fault: p.Located()}
 	}
 	return &Refusal{Cause: err.Error()}
 }

@@ -47,7 +47,7 @@ func VirtualAddresses(pod *metav1.ObjectMeta, network string, lookUp func(string
 				Advise("choose an address in %v", n.Prefixes)
 		}
 		if p := resolve.AddressProblem(model.Ref{}, "", ip, &n); p != nil {
-			return nil, refuseAnnotation(pod, wellknown.VirtualAddressesAnnotation, "%s", p.Reason).Advise("%s", p.Remedy)
+			return nil, refuseAnnotation(pod, wellknown.VirtualAddressesAnnotation, "%s", p.Cause).Advise("%s", p.Remedy)
 		}
 		list = append(list, ip)
 		if len(list) > cniapi.MaxAddresses {

@@ -78,7 +78,7 @@ func TrimVM(vm *multus.VM) {
 		x.DHCPProblem = resolve.DHCPOptionsProblem(x.DHCPOptions)
 		if x.DHCPProblem != nil {
 			x.DHCPOptions = nil
-			x.DHCPProblem.Reason = Cut(x.DHCPProblem.Reason, maxReason)
+			x.DHCPProblem.Cause = Cut(x.DHCPProblem.Cause, maxReason)
 		}
 	}
 }

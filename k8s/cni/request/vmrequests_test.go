@@ -104,7 +104,7 @@ func TestATenantCannotMakeAStoredVMLarge(t *testing.T) {
 	vm.TemplateLabels = map[string]string{"app": "db"}
 	TrimVM(vm)
 	for _, x := range vm.Interfaces {
-		if x.DHCPOptions != nil || x.DHCPProblem == nil || len(x.DHCPProblem.Reason) > maxReason {
+		if x.DHCPOptions != nil || x.DHCPProblem == nil || len(x.DHCPProblem.Cause) > maxReason {
 			t.Errorf("interface %s keeps its options, or lacks a short problem", x.Name)
 		}
 	}

@@ -41,7 +41,7 @@ func (s *Server) logTaken(pod *metav1.ObjectMeta, address string, owner model.En
 func (s *Server) siblingConflict(ctx context.Context, pod *metav1.ObjectMeta, key model.EndpointKey) error {
 	for _, p := range s.o.Source.EndpointProblems(key) {
 		if advice := s.siblingAdvice(ctx, pod, model.EndpointKey{Namespace: p.Holder.Namespace, Name: p.Holder.Name}); advice != "" {
-			return request.RetryLater("%s, and %s", p.Reason, advice)
+			return request.RetryLater("%s, and %s", p.Cause, advice)
 		}
 	}
 	return nil

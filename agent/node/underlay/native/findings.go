@@ -125,7 +125,7 @@ func SlowsFelix(felix tables.Felix) finding.Finding {
 	return finding.Finding{
 		Code: finding.UplinkSlowsFelix, Object: felix.Sign, Severity: finding.Problem,
 		Cause:  "Calico's Felix tries in vain to remove the XDP program of a native uplink, which delays each of its updates by seconds",
-		Remedy: felix.Remedy + orUDP,
+		Remedy: felix.Remedy() + orUDP,
 	}
 }
 
@@ -146,8 +146,7 @@ func AttachFailed(name string, err error) finding.Finding {
 	switch {
 	case errors.As(err, &unsuitable):
 		f.Code = finding.UplinkUnsuitable
-		f.Cause = unsuitable.Device + ": " + routes.ErrUplink.Error()
-		f.Remedy = unsuitable.Remedy
+		f.Fault = unsuitable.Fault
 	case errors.Is(err, xdp.ErrLinkReset):
 		f.Code = finding.UplinkUnsuitable
 		f.Remedy = xdp.NativeRemedy(name) + "; the agent tries again only after such a change or its restart; otherwise choose another device" + orUDP
