@@ -53,7 +53,7 @@ func readSelected(file string, f *pflag.FlagSet, selected func(name string) bool
 	var only yamlfile.Document
 	for d := range yamlfile.Documents(body) {
 		if d.Err != nil {
-			return fmt.Errorf("--config %s: %w", file, d.Err.ForSettings())
+			return fmt.Errorf("--config %s: %w", file, d.Err)
 		}
 		if only.JSON != nil {
 			return fmt.Errorf("--config %s: line %d: a second document begins: write all settings in one, without --- between them", file, d.Outline.Line)

@@ -6,5 +6,6 @@
 // Where kubectl silently drops a part of a file, as it does with the first of two equal keys, this package returns
 // an error. It also finds the line of each field, and checks each document against the limits before converting it.
 //
-// [Documents] reads any text, [Objects] reads Kubernetes objects and Lists, and a [Dir] reads a directory of them.
+// [Documents] reads a configuration file, [Objects] reads Kubernetes objects and Lists, and a [Dir] reads a directory of
+// them. A [Candidate] tells what a refused object may have been meant to be.
 package yamlfile

@@ -28,11 +28,12 @@ type Document struct {
 	size size // what the document adds to the size of the file's text
 }
 
-// Documents returns the documents of a file that are not empty. An error in one document does not end the sequence,
-// unless the following documents cannot be found or a limit is exceeded.
+// Documents returns the documents of a file that are not empty. Its remedies are for a configuration file, which should
+// have only one. An error in one document does not end the sequence, unless the following documents cannot be found or a
+// limit is exceeded.
 func Documents(file []byte) iter.Seq[Document] {
 	return func(yield func(Document) bool) {
-		for d := range documents(file) {
+		for d := range documents(file, forSettings()) {
 			if (d.Err != nil || d.JSON != nil) && !yield(d) {
 				return
 			}
@@ -41,7 +42,7 @@ func Documents(file []byte) iter.Seq[Document] {
 }
 
 // documents is like Documents, but includes empty documents.
-func documents(file []byte) iter.Seq[Document] {
+func documents(file []byte, advice *remedies) iter.Seq[Document] {
 	return func(yield func(Document) bool) {
 		text := toUTF8(file)
 		if err := (size{bytes: len(text)}).checkDir(); err != nil {
@@ -66,11 +67,11 @@ func documents(file []byte) iter.Seq[Document] {
 				return
 			case err != nil:
 				yield(Document{Text: text[start:], Err: &Error{Line: lines(text[:end]), Cause: "invalid document separator",
-					Remedy: separatorRemedy}})
+					Remedy: advice.separator}})
 				return
 			}
 			count := 0
-			for d := range sectionDocuments(section, line, min(last, line+lines(section))) {
+			for d := range sectionDocuments(section, outliner{first: line, last: min(last, line+lines(section)), advice: advice}) {
 				if !yield(d) || (d.Err != nil && d.Err.TooLarge) {
 					return
 				}
@@ -100,12 +101,12 @@ func toUTF8(file []byte) []byte {
 
 func lines(text []byte) int { return bytes.Count(text, []byte("\n")) }
 
-// sectionDocuments decodes the text between two separators, which has the given lines of the file. As in kubectl,
+// sectionDocuments decodes the text between two separators, with a copy of b for each document. As in kubectl,
 // only the first section of a file can be a sequence of JSON values.
-func sectionDocuments(text []byte, line, last int) iter.Seq[Document] {
+func sectionDocuments(text []byte, b outliner) iter.Seq[Document] {
 	return func(yield func(Document) bool) {
 		var decoder interface{ Decode(any) error }
-		mayBeJSON := line == 1
+		mayBeJSON := b.first == 1
 		if mayBeJSON {
 			decoder = kubeyaml.NewYAMLOrJSONDecoder(bytes.NewReader(text), sniffBytes)
 			mayBeJSON = kubeyaml.IsJSONBuffer(text[:min(len(text), sniffBytes)])
@@ -114,17 +115,17 @@ func sectionDocuments(text []byte, line, last int) iter.Seq[Document] {
 		}
 		// Only the last step looks beyond one object. Otherwise the work would grow with the square of their number.
 		for mayBeJSON {
-			d, ok := nextJSON(decoder.Decode, text, outliner{first: line, last: last})
+			d, ok := nextJSON(decoder.Decode, text, b)
 			if !ok {
 				break
 			}
-			line += lines(d.Text)
+			b.first += lines(d.Text)
 			text = text[len(d.Text):]
 			if !yield(d) || len(bytes.TrimLeft(text, " \t\r\n")) == 0 {
 				return
 			}
 		}
-		yield(lastDocument(decoder.Decode, text, outliner{first: line, last: last}))
+		yield(lastDocument(decoder.Decode, text, b))
 	}
 }
 
@@ -176,7 +177,7 @@ func (b *outliner) added() size { return size{bytes: b.aliased, values: b.size.v
 
 // parse returns the outline of text, which must be a single YAML document.
 func (b *outliner) parse(text []byte) (Outline, *Error) {
-	in := meter{text: bytes.NewReader(text), line: b.first}
+	in := meter{text: bytes.NewReader(text), line: b.first, remedy: b.advice.split}
 	parser := yaml.NewDecoder(&in)
 	var root, more yaml.Node
 	err := parser.Decode(&root)
@@ -200,5 +201,5 @@ func (b *outliner) parse(text []byte) (Outline, *Error) {
 
 func (b *outliner) unseparated() *Error {
 	return &Error{Line: b.first, Cause: "more than one document without a separator",
-		Remedy: unseparatedRemedy, SkipsObjects: true}
+		Remedy: b.advice.unseparated, SkipsObjects: true}
 }

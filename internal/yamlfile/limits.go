@@ -27,14 +27,29 @@ const (
 
 const dirRemedy = "move the files and objects that picot does not need out of the directory"
 
-// These remedies assume that a file may have several documents. [Error.ForSettings] replaces them.
-const (
-	splitRemedy       = "if the file is meant for picot, split it into smaller documents with ---; otherwise, remove it"
-	aliasRemedy       = "use fewer aliases, or split the document with ---"
-	duplicateRemedy   = "delete one of the two, or put --- between two objects"
-	separatorRemedy   = "write nothing but a comment after ---, and end lines with LF or CRLF"
-	unseparatedRemedy = "separate the documents with ---, and end lines with LF or CRLF"
-)
+// remedies holds the advice that depends on whether a file may have several documents.
+type remedies struct{ split, alias, duplicate, separator, unseparated string }
+
+func forManifests() *remedies {
+	return &remedies{
+		split:       "if the file is meant for picot, split it into smaller documents with ---; otherwise, remove it",
+		alias:       "use fewer aliases, or split the document with ---",
+		duplicate:   "delete one of the two, or put --- between two objects",
+		separator:   "write nothing but a comment after ---, and end lines with LF or CRLF",
+		unseparated: "separate the documents with ---, and end lines with LF or CRLF",
+	}
+}
+
+func forSettings() *remedies {
+	const oneDocument = "write all settings in one document, without lines that begin with three dots or dashes, and end lines with LF or CRLF"
+	return &remedies{
+		split:       "give a file that contains only settings",
+		alias:       "use fewer aliases",
+		duplicate:   "delete one of the two",
+		separator:   oneDocument,
+		unseparated: oneDocument,
+	}
+}
 
 // Error explains why a document or file is refused.
 type Error struct {
@@ -50,22 +65,6 @@ func (e *Error) Error() string {
 		return e.Fault.Error()
 	}
 	return e.In(fmt.Sprint("line ", e.Line)).Error()
-}
-
-// ForSettings returns the error with a remedy that fits the configuration file, which has only one document.
-func (e *Error) ForSettings() *Error {
-	c := *e
-	switch e.Remedy {
-	case splitRemedy:
-		c.Remedy = "give a file that contains only settings"
-	case aliasRemedy:
-		c.Remedy = "use fewer aliases"
-	case duplicateRemedy:
-		c.Remedy = "delete one of the two"
-	case separatorRemedy, unseparatedRemedy:
-		c.Remedy = "write all settings in one document, without lines that begin with three dots or dashes, and end lines with LF or CRLF"
-	}
-	return &c
 }
 
 func tooLarge(line int, what string, limit int, unit, remedy string) *Error {
@@ -110,6 +109,7 @@ func (s size) checkDir() *Error {
 type meter struct {
 	text         *bytes.Reader
 	line         int
+	remedy       string
 	bytes, marks int
 	exceeded     *Error
 }
@@ -123,9 +123,9 @@ func (m *meter) Read(p []byte) (int, error) {
 			m.marks++
 		}
 	}
-	m.exceeded = size{bytes: m.bytes}.checkDocument(m.line, "the document", splitRemedy)
+	m.exceeded = size{bytes: m.bytes}.checkDocument(m.line, "the document", m.remedy)
 	if m.marks > maxDocumentMarks {
-		m.exceeded = tooLarge(m.line, "the document", maxDocumentMarks, "punctuation marks", splitRemedy)
+		m.exceeded = tooLarge(m.line, "the document", maxDocumentMarks, "punctuation marks", m.remedy)
 	}
 	if m.exceeded != nil {
 		return 0, m.exceeded

@@ -25,7 +25,7 @@ func Objects(file []byte) iter.Seq[Object] { return objects(file, &size{bytes: l
 // objects adds the file's values, objects and aliases to total, and ends with an error once total exceeds a limit.
 func objects(file []byte, total *size) iter.Seq[Object] {
 	return func(yield func(Object) bool) {
-		for d := range documents(file) {
+		for d := range documents(file, forManifests()) {
 			o, items := identify(d, Object{})
 			*total = total.plus(d.size).plus(size{objects: max(1, len(items))})
 			if err := total.checkDir(); err != nil {

@@ -52,6 +52,7 @@ func (o *Outline) LineOf(path string) int {
 // outliner makes the outline of one document, and checks the document's limits and keys.
 type outliner struct {
 	first, last int // the document's lines in the file
+	advice      *remedies
 	size        size
 	aliased     int // the bytes that aliases add
 	inAlias     int
@@ -73,16 +74,16 @@ func (b *outliner) count(line, depth, length int) *Error {
 	}
 	if b.inAlias > 0 {
 		b.aliased += length
-		return b.size.checkDocument(b.first, "with its aliases expanded, the document", aliasRemedy)
+		return b.size.checkDocument(b.first, "with its aliases expanded, the document", b.advice.alias)
 	}
-	return b.size.checkDocument(b.first, "the document", splitRemedy)
+	return b.size.checkDocument(b.first, "the document", b.advice.split)
 }
 
 // unique records an error for the first key that occurs twice in a mapping.
 func (b *outliner) unique(seen map[string]bool, field *Outline) {
 	if seen[field.Key] && b.duplicate == nil {
 		b.duplicate = &Error{Line: field.Line, Cause: fmt.Sprintf("key %.80q already set in map", field.Key),
-			Remedy: duplicateRemedy}
+			Remedy: b.advice.duplicate}
 	}
 	seen[field.Key] = true
 }

@@ -75,7 +75,7 @@ func (b *outliner) syntaxError(err error, text []byte) *Error {
 		return b.count(e.Line, maxDepth+1, 0)
 	case reason == parserAliasing:
 		e.Cause = "the document exceeds the YAML parser's limit on aliases"
-		e.Remedy = aliasRemedy
+		e.Remedy = b.advice.alias
 		e.TooLarge = true
 	case bytes.IndexByte(text, 0) >= 0:
 		e.Remedy = "save the file as UTF-8, or as UTF-16 with a byte order mark"
