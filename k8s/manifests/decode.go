@@ -117,6 +117,10 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 			return false
 		}
 	}
+	if !ours && in.APIVersion == "v1" && in.Outline.Part("items") != nil {
+		d.unreadable(at("kind"), "write List", "kind: %q is not supported", in.Kind)
+		return false
+	}
 	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
 		d.c.refused[ref] = true
 		field, value := "apiVersion", in.APIVersion

@@ -170,6 +170,7 @@ func TestErrorsSayWhere(t *testing.T) {
 		{"api version", "kind: Network\napiVersion: picot.dev/v1\nmetadata: {name: x}\n", []string{"bad.yaml:2 Network x: apiVersion: \"picot.dev/v1\" is not supported"}},
 		{"another owner's", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\n", []string{"bad.yaml:1 ConfigMap x: apiVersion"}},
 		{"kind", "apiVersion: picot.dev/v1alpha1\nkind: Netwrok\nmetadata: {name: x}\n", []string{"bad.yaml:2 \"Netwrok\" is not supported"}},
+		{"kind of a List", "apiVersion: v1\nkind: list\nitems: []\n", []string{`bad.yaml:2 kind: "list" is not supported: write List`}},
 		{"no name", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {}\nspec: {id: 5}\n", []string{"bad.yaml:3 add metadata.name"}},
 		{"no spec", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\n", []string{"bad.yaml:1 Network x: spec.id: the network has no id"}},
 		{"host bits", "apiVersion: picot.dev/v1alpha1\nkind: Network\nmetadata: {name: x}\nspec:\n  id: 5\n  prefixes:\n  - fd00::/64\n  - 10.0.0.5/24\n", []string{"bad.yaml:8 Network x: spec.prefixes[1]: 10.0.0.5/24 has host bits set: write 10.0.0.0/24"}},
@@ -237,6 +238,7 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 				return s.Networks["red"].ID == 100 && s.Endpoints[model.EndpointKey{Namespace: "default", Name: "pod-a"}].Profile == "app=db;"
 			}},
 		{"an unknown kind removes no object", strings.Replace(lab, "kind: SRv6Node", "kind: SRv6Nod", 1), 1, nil},
+		{"a misspelt List removes no object", "{apiVersion: v1, kind: Lst, items: []}", 1, nil},
 		{"wrong API version of one object", strings.Replace(lab, "v1alpha1\nkind: SRv6Node", "v1alpha2\nkind: SRv6Node", 1), 1, nil},
 		{"emptied", "", 0, func(s State) bool { return len(s.Networks)+len(s.Endpoints)+len(s.Nodes) == 0 }},
 	} {
