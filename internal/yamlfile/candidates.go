@@ -3,6 +3,7 @@
 package yamlfile
 
 import (
+	"cmp"
 	"iter"
 	"slices"
 	"strings"
@@ -57,7 +58,9 @@ func (o *Outline) nested(yield func(Candidate) bool) bool {
 func (o *Outline) candidate(yield func(key, value string) bool) {
 	var inner []Outline
 	for _, field := range o.Parts {
-		value := field.Text
+		// In braces, YAML reads a:b without a space as one key.
+		key, value, _ := strings.Cut(field.Key, ":")
+		value = cmp.Or(field.Text, value)
 		switch {
 		case field.is("spec"):
 			inner = append(inner, field.Parts...)
@@ -68,7 +71,7 @@ func (o *Outline) candidate(yield func(key, value string) bool) {
 		case len(field.Parts) == 1: // a value in brackets, or after a dash
 			value = field.Parts[0].Text
 		}
-		if !yield(field.Key, value) {
+		if !yield(key, value) {
 			return
 		}
 	}

@@ -107,6 +107,11 @@ func TestAMisplacedPolicyOrNamespaceStopsForwarding(t *testing.T) {
 			t.Run(name+" "+mistake, func(t *testing.T) { wantHidden(t, text, true) })
 		}
 	}
+	for _, object := range []string{jsonPolicy("db"), teamA} {
+		wantHidden(t, strings.NewReplacer(`"`, "", " ", "").Replace(object), true)
+	}
+	wantHidden(t, "{apiVersion:v1, kind:Namespace, metadata: {name: a}}", true)
+	wantHidden(t, "{apiVersion:k8s.cni.cncf.io/v1beta1, kind:MultiNetworkPolicy, metadata: {name: a}}", true)
 }
 
 // Each character in turn is deleted, or gets punctuation in front of it.
