@@ -116,7 +116,7 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 // Network of each of the pod's interfaces.
 func unleased(vm *request.VM, has []attached, networks map[string]*model.Network) (found []defect) {
 	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return cniapi.IsVLAN(a.Interface) })
-	dnsLost := len(vm.Instance.DNS.Nameservers) > 0 && len(has) == len(vm.Instance.Interfaces) // no other server offers them
+	dnsLost := len(vm.Instance.DNS.Nameservers) > 0 && len(has) == vm.Instance.Networks // no other server offers them
 	for _, a := range has {
 		n := networks[a.Interface]
 		if n == nil {

@@ -96,7 +96,7 @@ func TestSettingThatNoLeaseHasIsReported(t *testing.T) {
 		"not private":     {device: "dhcpOptions: {privateOptions: [{option: 3, value: a}]}", address: "10.0.0.5", want: "write a code from 224"},
 		"name servers":    {spec: dns, address: "10.0.0.5", want: "dnsConfig"},
 	} {
-		vm := &request.VM{Instance: parseVM(t, fmt.Sprintf("spec: {networks: [{name: lan}], domain: {devices: {interfaces: [{name: lan, %s}]}}, %s}", c.device, c.spec))}
+		vm := &request.VM{Instance: parseVM(t, fmt.Sprintf("spec: {networks: [{name: lan, pod: {}}], domain: {devices: {interfaces: [{name: lan, %s}]}}, %s}", c.device, c.spec))}
 		request.TrimVM(vm.Instance)
 		a := attached{Record: &records.Record{Interface: cnitest.LANInPod}}
 		a.Endpoint.Spec.Addresses = []v1alpha1.IPAddress{v1alpha1.IPAddress(c.address)}

@@ -56,7 +56,7 @@ func (n *Node) TargetPod(status, binding string) *corev1.Pod {
 	pod.Labels[request.MigrationLabel] = "job"
 	n.Owners.Store("shop/virtualmachineinstances/vm", json.RawMessage(fmt.Sprintf(`{"metadata": {"name": "vm", "uid": %q}, "status": %s, "spec": {
 		"domain": {"devices": {"interfaces": [{"name": "lan", %q: {}}]}},
-		"networks": [{"name": "lan", "multus": {"networkName": "lan"}}, {"name": "other"}]}}`, pod.OwnerReferences[0].UID, status, binding)))
+		"networks": [{"name": "lan", "multus": {"networkName": "lan"}}, {"name": "other", "pod": {}}]}}`, pod.OwnerReferences[0].UID, status, binding)))
 	return pod
 }
 

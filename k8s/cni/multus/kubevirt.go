@@ -33,7 +33,10 @@ type VM struct {
 	TemplateLabels map[string]string
 	// MachineGeneration is, for an instance, the last generation of its VirtualMachine that had the instance's template.
 	MachineGeneration string
-	Interfaces        []VMInterface
+	// Interfaces lists those in the cluster's network and in the networks of Multus.
+	Interfaces []VMInterface
+	// Networks is the number of all networks. It includes those of other kinds, such as resourceClaim.
+	Networks int
 	// Running is true for an instance whose guest runs.
 	Running bool
 	// DNS holds the pod's name servers and search domains. It is empty if they come from the cluster or the node.
@@ -127,6 +130,7 @@ type instanceSpec struct {
 	}
 	Networks []struct {
 		Name   string
+		Pod    *struct{}
 		Multus struct {
 			NetworkName string
 			Default     bool
@@ -174,6 +178,7 @@ func ParseVM(body []byte) (*VM, error) {
 		}
 	}
 	vm := &VM{ObjectMeta: object.Metadata, TemplateAnnotations: object.Spec.Template.Metadata.Annotations, Interfaces: spec.interfaces(macs)}
+	vm.Networks = len(spec.Networks)
 	vm.TemplateLabels = object.Spec.Template.Metadata.Labels
 	vm.Running = object.Status.Phase == "Running"
 	vm.MachineGeneration = vm.Annotations["kubevirt.io/vm-generation"]
@@ -189,6 +194,9 @@ func (spec *instanceSpec) interfaces(macs map[string]string) (list []VMInterface
 	queues := devices.NetworkInterfaceMultiqueue && max(cpu.Cores, cpu.Sockets, cpu.Threads) > 1
 	secondary := 0
 	for _, n := range spec.Networks {
+		if n.Pod == nil && n.Multus.NetworkName == "" {
+			continue // no CNI plugin creates its interface
+		}
 		sum := sha256.Sum256([]byte(n.Name))
 		x := VMInterface{Name: n.Name, ID: "pod" + hex.EncodeToString(sum[:])[:11], Alias: "eth0", Definition: n.Multus.NetworkName, MAC: macs[n.Name]}
 		if x.Definition != "" && !n.Multus.Default {

@@ -76,6 +76,19 @@ func TestInterfacesOfAVMHaveKubeVirtsNames(t *testing.T) {
 	}
 }
 
+func TestNetworkOfAnUnknownKindIsNoInterfaceOfThePod(t *testing.T) {
+	vm, err := ParseVM([]byte(`{"spec": {"networks": [{"name": "a", "resourceClaim": {"claimName": "card"}},
+		{"name": "default", "pod": {}}, {"name": "lan", "multus": {"networkName": "red"}}]}}`))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ifname, want := range map[string]string{"eth0": "default", "net1": "lan", "podca978112ca1": ""} {
+		if got := vm.Interface(ifname).Name; got != want {
+			t.Errorf("%s belongs to the network %q, want %q", ifname, got, want)
+		}
+	}
+}
+
 func FuzzVMInterfaces(f *testing.F) {
 	f.Add([]byte(someInterfaces))
 	f.Fuzz(func(t *testing.T, body []byte) {

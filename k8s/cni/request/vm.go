@@ -87,7 +87,8 @@ func TrimVM(vm *multus.VM) {
 func (vm *VM) Next() *VM {
 	instance := *vm.Machine
 	instance.Annotations = vm.Machine.TemplateAnnotations
-	if len(instance.Interfaces) == 0 { // KubeVirt adds the default interface by itself
+	if instance.Networks == 0 { // KubeVirt adds the default interface by itself
+		instance.Networks = vm.Instance.Networks
 		instance.Interfaces = vm.Instance.Interfaces
 	}
 	return &VM{Name: vm.Name, Owner: vm.Owner, Instance: &instance, Machine: vm.Machine}

@@ -105,7 +105,7 @@ func (vm *VM) withMACAddress(r *cniapi.Request) *cniapi.Request {
 
 // selectionsOf is like selections, and adds the requests of the pod's VM, which may be nil.
 func selectionsOf(r *cniapi.Request, pod *metav1.ObjectMeta, vm *VM) ([]cniapi.Selection, error) {
-	if vm != nil && r.Network == "" && len(vm.Instance.Interfaces) > 0 {
+	if vm != nil && r.Network == "" && vm.Instance.Networks > 0 {
 		// picot runs behind the cluster's own plugin, where it would add interfaces that the guest does not get.
 		return nil, nil
 	}

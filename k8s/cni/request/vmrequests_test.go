@@ -95,7 +95,7 @@ func TestMACAddressBehindMasqueradeIsNoRequest(t *testing.T) {
 
 func TestATenantCannotMakeAStoredVMLarge(t *testing.T) {
 	long := strings.Repeat("a", 1<<16)
-	vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: a}, {name: b}], domain: {devices: {interfaces:
+	vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: a, pod: {}}, {name: b, multus: {networkName: b}}], domain: {devices: {interfaces:
   [{name: a, dhcpOptions: {bootFileName: %s}}, {name: b, dhcpOptions: {ntpServers: [%[1]s]}}]}}}`, long))
 	vm.Labels = map[string]string{}
 	for i := range model.MaxProfileItems + 1 {
@@ -127,7 +127,7 @@ func TestTapFitsTheLauncher(t *testing.T) {
 		model string
 		want  bool
 	}{{true, 2, "", true}, {true, 1, "", false}, {false, 2, "", false}, {true, 2, "e1000", false}} {
-		vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan}], domain: {cpu: {cores: %d},
+		vm := parseVM(t, fmt.Sprintf(`spec: {networks: [{name: lan, pod: {}}], domain: {cpu: {cores: %d},
   devices: {networkInterfaceMultiqueue: %t, interfaces: [{name: lan, model: %q}]}}}`, c.cores, c.asks, c.model))
 		if vm.Interface(lanInPod).MultiQueue != c.want {
 			t.Errorf("%+v: MultiQueue has the wrong value", c)
