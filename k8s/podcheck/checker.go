@@ -77,7 +77,7 @@ type Server interface {
 	HasDevice(id, device string) (bool, error)
 	ReadVM(ctx context.Context, pod *metav1.ObjectMeta) (*request.VM, error)
 	Rehearse(pod *corev1.Pod) func(ctx context.Context, call multus.Invocation, ifname string) ([]cniapi.Attachment, error)
-	Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error)) error
+	Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error)) (_ []cniapi.Attachment, complete bool, _ error)
 	Remove(ctx context.Context, e model.EndpointRef) error
 }
 

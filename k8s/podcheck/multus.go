@@ -26,10 +26,9 @@ type definition struct {
 	// networks has the Networks that the NetworkAttachmentDefinition attaches pods to, the untagged one first. It
 	// is empty if the definition does not exist or does not use picot.
 	networks []string
-	// call is how Multus calls picot for a pod that asks for nothing further. It is zero if the definition does not
-	// name picot, or is too large to keep.
-	call multus.Invocation
-	read time.Time
+	// stored has only the spec. It is nil if networks is empty, or if the spec is too large to keep.
+	stored *multus.Definition
+	read   time.Time
 }
 
 // absentFromMultus returns a problem for each picot network that a pod requests through Multus but was not
@@ -99,8 +98,8 @@ func (c *checker) definitionOf(ctx context.Context, name types.NamespacedName) d
 	switch stored, err := multus.ReadDefinition(ctx, c.o.Client, name); {
 	case err == nil:
 		d.networks, _ = stored.Networks()
-		if call, ok := stored.Invocation(&multus.Selection{NamespacedName: name}); ok && len(call.Config) <= cniapi.MaxAnnotation {
-			d.call = call
+		if len(d.networks) > 0 && len(stored.Spec) <= cniapi.MaxAnnotation {
+			d.stored = &multus.Definition{Spec: stored.Spec}
 		}
 	case !apierrors.IsNotFound(err) && !apierrors.IsForbidden(err):
 		return d // the next check of the pod reads the definition again

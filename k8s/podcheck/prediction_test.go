@@ -30,11 +30,15 @@ type workload struct {
 	rival       string         // rival is picot's annotation of a pod in another namespace.
 	config      map[string]any // config is that of the NetworkAttachmentDefinition shop/lan.
 	address     string         // address is that of eth0.
+	behind      []string       // behind lists the entries after picot's in the definition.
+	open        bool           // open is true if picot may be unable to know the result.
+	runtime     *containerRuntime
 	// These fields are only for a pod.
 	second string // second is a further Network.
 	keeps  bool   // keeps is true if the pod has a reservation.
 	// trunk is true if the interface has the Network blue as a VLAN. It is only for a VM.
-	trunk bool
+	trunk      bool
+	macAddress string // macAddress is that of a VM's interface.
 }
 
 // twist is one thing that a workload or its administrator does.
@@ -46,6 +50,10 @@ type twist struct {
 	second      string
 	config      map[string]any
 	address     string
+	behind      string
+	macAddress  string
+	// open is true if the result depends on what another plugin does. picot then need not know it.
+	open bool
 	// refusal is a part of an error that the twist can cause. The test fails unless an ADD has that error.
 	refusal string
 	only    string // only lists the kinds of workloads that can do it. It is empty for all.
@@ -122,37 +130,57 @@ func (w *workload) add(x twist) {
 	w.address = cmp.Or(x.address, w.address)
 	w.rival = cmp.Or(x.rival, w.rival)
 	w.second = cmp.Or(x.second, w.second)
+	w.macAddress = cmp.Or(x.macAddress, w.macAddress)
+	w.open = w.open || x.open
+	if x.behind != "" {
+		w.behind = append(w.behind, x.behind)
+	}
 }
 
-// The agent evicts a pod, or advises the restart of a VM, only if it predicts that the next pod starts.
+// usesHostLocal reports whether the workload's definition has that IPAM plugin.
+func (w *workload) usesHostLocal() bool { return strings.Contains(w.list(), `"host-local"`) }
+
+// The agent evicts a pod only if the next one starts, and reports a VM only if its next pod does not. Unless the result
+// depends on another plugin, the converse holds too.
 func TestEachPredictionEqualsTheDecisionOfAnADD(t *testing.T) {
+	runtime := newContainerRuntime(t)
 	for kind, run := range map[string]func(*rig, *workload) (predicted, decided error){"pod": replacePod, "Multus": replaceMultusPod, "VM": restartMachine} {
 		t.Run(kind, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(1, 2))
-			all := slices.DeleteFunc(twists(), func(x twist) bool { return x.only != "" && !strings.Contains(x.only, kind) })
-			var decisions []string
-			for i := range 3 * len(all) {
-				// Each twist comes alone first, and then with others.
-				round := i / len(all)
-				w := &workload{selection: map[string]any{"name": "red"}, annotations: map[string]string{}}
+			check := func(list ...twist) (decided error) {
+				w := &workload{selection: map[string]any{"name": "red"}, annotations: map[string]string{}, runtime: runtime}
 				w.config = map[string]any{"type": "picot", "network": "red"}
 				w.keeps = random.IntN(2) == 0
-				w.trunk = random.IntN(2) == 0 || all[i%len(all)].only == "VM"
-				w.add(all[i%len(all)])
-				for range round {
-					w.add(all[random.IntN(1+random.IntN(len(all)))]) // the harmless ones come first, and are likelier
+				w.trunk = random.IntN(4) == 0 || list[0].only == "VM"
+				for _, x := range list {
+					w.add(x)
 				}
-				inRig(t, func(r *rig) {
-					predicted, decided := run(r, w)
-					if (predicted == nil) != (decided == nil) {
-						r.T.Errorf("%+v:\nthe prediction is %v\nbut ADD returns %v", w, predicted, decided)
-					}
-					decisions = append(decisions, fmt.Sprint(decided))
-				})
+				// Another twist may forbid some of the addresses from which host-local chooses.
+				open := w.open || (len(list) > 1 && w.usesHostLocal())
+				var predicted error
+				inRig(t, func(r *rig) { predicted, decided = run(r, w) })
+				acts := (predicted != nil) == (kind == "VM")
+				if (predicted == nil) != (decided == nil) && (acts || !open) {
+					t.Errorf("%+v:\nthe prediction is %v\nbut ADD returns %v", w, predicted, decided)
+				}
+				return decided
 			}
+			all := slices.DeleteFunc(slices.Concat(twists(), pluginTwists()), func(x twist) bool { return x.only != "" && !strings.Contains(x.only, kind) })
 			for _, x := range all {
-				if want := cmp.Or(x.refusal, "<nil>"); !slices.ContainsFunc(decisions, func(d string) bool { return strings.Contains(d, want) }) {
-					t.Errorf("no ADD has returned %q", want)
+				if got, want := fmt.Sprint(check(x)), cmp.Or(x.refusal, "<nil>"); !strings.Contains(got, want) {
+					t.Errorf("%+v: ADD returns %s, want %q", x, got, want)
+				}
+			}
+			pick := func() twist { return all[random.IntN(1+random.IntN(len(all)))] } // the harmless ones come first, and are likelier
+			for range testkit.Size(10, 150) {
+				_ = check(all[random.IntN(len(all))], pick(), pick()) // any result is valid
+			}
+			if kind == "pod" {
+				return // it has no definition
+			}
+			for range testkit.Size(15, 300) {
+				if x := randomHostLocal(random); check(x) != nil {
+					t.Errorf("%+v: ADD fails", x)
 				}
 			}
 		})
@@ -178,20 +206,20 @@ func (w *workload) place(r *rig, pod *corev1.Pod) {
 	r.API.Put(pod.DeepCopy())
 }
 
-// define stores the workload's NetworkAttachmentDefinition.
-func (w *workload) define(r *rig) {
-	config, err := json.Marshal(w.config)
-	testkit.Must(r.T, err)
-	r.Definition.Store(string(config))
+// list returns the configuration in the workload's NetworkAttachmentDefinition.
+func (w *workload) list() string {
+	config, _ := json.Marshal(w.config) // these types cannot fail
+	entries := slices.Concat([]string{string(config)}, w.behind)
+	return `{"cniVersion": "1.0.0", "name": "lan", "plugins": [` + strings.Join(entries, ", ") + `]}`
 }
 
-// invoke calls the plugin as Multus does.
-func invoke(r *rig, pod *corev1.Pod, s multus.Selection) error {
-	d, err := multus.ReadDefinition(r.T.Context(), r.Client, s.NamespacedName)
-	testkit.Must(r.T, err)
-	call, _ := d.Invocation(&s)
-	_, err = r.Invoke(pod, call, s.Interface)
-	return err
+// start runs the real plugins for a new pod.
+func (w *workload) start(r *rig, pod *corev1.Pod, calls ...cniCall) error {
+	attempts := 1
+	if w.usesHostLocal() {
+		attempts = 2 // its first address may be the Network's gateway or next hop
+	}
+	return w.runtime.start(r, pod, attempts, calls...)
 }
 
 // replaceMultusPod is like replacePod, for a pod that asks Multus for its interfaces.
@@ -208,7 +236,7 @@ func replaceMultusPod(r *rig, w *workload) (predicted, decided error) {
 		selections = append(selections, map[string]any{"name": "lan"})
 	}
 	w.prepare(r, selections...)
-	w.define(r)
+	r.Definition.Store(w.list())
 	maps.Copy(pod.Annotations, w.annotations)
 	pod.Annotations[multusNetworksKey] = pod.Annotations[wellknown.NetworksAnnotation]
 	delete(pod.Annotations, wellknown.NetworksAnnotation)
@@ -217,12 +245,11 @@ func replaceMultusPod(r *rig, w *workload) (predicted, decided error) {
 
 	r.Del(first)
 	pod.UID = "replacement"
+	var calls []cniCall
 	for _, s := range multus.Selections(pod.Namespace, pod.Annotations) {
-		if err := invoke(r, pod, s); err != nil {
-			return predicted, err
-		}
+		calls = append(calls, cniCall{list: w.list(), ifname: s.Interface, ips: s.IPs, mac: s.MAC})
 	}
-	return predicted, nil
+	return predicted, w.start(r, pod, calls...)
 }
 
 // replacePod starts a pod that then loses its interface, and replaces it with one that has the workload's requests.
@@ -245,13 +272,14 @@ func replacePod(r *rig, w *workload) (predicted, decided error) {
 
 	r.Del(first)
 	pod.UID = "replacement"
-	_, decided = r.Invoke(pod, chainedInvocation(), "eth0")
-	return predicted, decided
+	list := fmt.Sprintf(`{"cniVersion": "1.0.0", "name": "cluster", "plugins": [
+		{"type": "picot", "capabilities": {%q: true}, "prevResult": {"cniVersion": "1.0.0"}}]}`, cniapi.PodAnnotations)
+	return predicted, w.start(r, pod, cniCall{list: list, ifname: "eth0"})
 }
 
 // restartMachine starts a VM, writes the workload's requests to its template, and restarts it.
 func restartMachine(r *rig, w *workload) (predicted, decided error) {
-	const spec = `{"networks": [{"name": "lan", "multus": {"networkName": "lan"}}]}`
+	spec := `{"networks": [{"name": "lan", "multus": {"networkName": "lan"}}]}`
 	store := func(resource, format string, args ...any) {
 		r.Owners.Store("shop/"+resource+"/web", json.RawMessage(fmt.Sprintf(format, args...)))
 	}
@@ -281,7 +309,9 @@ func restartMachine(r *rig, w *workload) (predicted, decided error) {
 	pod, first := start("first", []byte("{}"))
 	testkit.Must(r.T, r.Add(first))
 	w.prepare(r, w.selection)
-	w.define(r)
+	r.Definition.Store(w.list())
+	spec = fmt.Sprintf(`{"networks": [{"name": "lan", "multus": {"networkName": "lan"}}],
+		"domain": {"devices": {"interfaces": [{"name": "lan", "macAddress": %q}]}}}`, w.macAddress)
 	annotations := edit()
 	r.checkAll(r.T.Context())
 	for _, f := range r.Report().Findings {
@@ -292,5 +322,6 @@ func restartMachine(r *rig, w *workload) (predicted, decided error) {
 
 	r.Del(first)
 	second, _ := start("second", annotations)
-	return predicted, invoke(r, second, multus.Selection{NamespacedName: multus.Definitions("shop", "lan")[0], Interface: cnitest.LANInPod})
+	second.Annotations[multusNetworksKey] = "lan@" + cnitest.LANInPod
+	return predicted, w.start(r, second, cniCall{list: w.list(), ifname: cnitest.LANInPod, mac: w.macAddress})
 }

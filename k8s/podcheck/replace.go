@@ -5,6 +5,7 @@ package podcheck
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -44,7 +45,9 @@ func (c *checker) decide(ctx context.Context, pod *corev1.Pod, f *fault, defects
 		f.decided = time.Now()
 		f.replace = err == nil
 		f.kept = ""
-		if err != nil {
+		if errors.Is(err, cniapi.ErrUnpredictable) {
+			f.kept = fmt.Sprintf(" (picot does not replace it, because a new pod might not start: %.300v)", err)
+		} else if err != nil {
 			f.kept = fmt.Sprintf(" (picot does not replace it, because a new pod could not start: %.300v)", err)
 		}
 	}
@@ -144,6 +147,9 @@ func (c *checker) callAsMultus(ctx context.Context, pod *corev1.Pod, given []cni
 			if err := add(call, selection.Interface); err != nil {
 				return err
 			}
+		}
+		if name, found := d.UnknownPlugin(); found {
+			return fmt.Errorf("NetworkAttachmentDefinition %s has the plugin %.80q, so %w", selection.NamespacedName, name, cniapi.ErrUnpredictable)
 		}
 	}
 	return nil

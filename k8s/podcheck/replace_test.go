@@ -111,6 +111,11 @@ func TestPodStaysIfItsReplacementWouldBeRefused(t *testing.T) {
 			spec: `{"gateway": {"addresses": ["10.0.0.1"]}, "routes": [{"to": "0.0.0.0/0", "via": ["10.0.0.254"]}]}`},
 		"host-local, its only address taken": {multus: "lan", before: rival(asksForAddress), refusal: "address is taken",
 			definition: definition(`"ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "rangeStart": "10.0.0.5", "rangeEnd": "10.0.0.5"}`)},
+		"host-local, the gateway at its end": {multus: "lan", spec: `{"gateway": {"addresses": ["10.0.0.254"]}}`,
+			definition: definition(`"ipam": {"type": "host-local", "subnet": "10.0.0.0/24", "gateway": "10.0.0.254"}`)},
+		"host-local, half of it outside the pool": {multus: "lan", definition: hostLocal, spec: `{"allocation": {"ranges": ["10.0.0.128/25"]}}`,
+			refusal: "host-local may choose 10.0.0.2"},
+		"an unknown plugin":  {multus: "lan", definition: `{"plugins": [{"type": "picot", "network": "red"}, {"type": "other"}]}`, refusal: `the plugin "other"`},
 		"a misspelt trunk":   {multus: "lan", definition: definition(`"trunks": [{"vlan": 5, "network": "blue"}]`), refusal: "lacks the field trunks"},
 		"a virtual function": {multus: "lan", definition: `{"plugins": [{"type": "host-device"}, {"type": "picot", "network": "red"}]}`},
 	} {
@@ -148,7 +153,7 @@ func (x replacedPod) check(r *rig) {
 	stored, err := r.o.Client.Core().Pods("shop").Get(r.T.Context(), "web", metav1.GetOptions{})
 	testkit.Must(r.T, err)
 	replaced := stored.Labels[wellknown.ReplaceLabel] != ""
-	_, reason, _ := strings.Cut(strings.Join(r.Report().Findings.Strings(), "\n"), "could not start")
+	_, reason, _ := strings.Cut(strings.Join(r.Report().Findings.Strings(), "\n"), " not start")
 	if replaced != (x.refusal == "") || !strings.Contains(reason, x.refusal) {
 		r.T.Errorf("the pod is replaced: %t; got the reason %q, want %q", replaced, reason, x.refusal)
 	}

@@ -141,7 +141,12 @@ func (c *checker) mayUseIPAMPlugin(ctx context.Context, pod *corev1.Pod, r *reco
 	if !found {
 		return true
 	}
-	config, err := netconf.Parse(c.definitionOf(ctx, types.NamespacedName{Namespace: namespace, Name: name}).call.Config)
+	d := c.definitionOf(ctx, types.NamespacedName{Namespace: namespace, Name: name}).stored
+	if d == nil {
+		return true
+	}
+	call, _ := d.Invocation(&multus.Selection{}) // without a call, Parse fails
+	config, err := netconf.Parse(call.Config)
 	return err != nil || len(config.IPAM) > 0
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
@@ -31,6 +32,8 @@ type cachedVM struct {
 	version string    // version is the result of podVersion at the last read.
 	checked time.Time // checked is the time of the last read or poll.
 	expires time.Time
+	// namespace has only the labels. It is nil until a check needs them.
+	namespace *metav1.ObjectMeta
 }
 
 // podVersion returns a text that changes when a pod gets an interface or another label. Its VM may then have changed
@@ -54,6 +57,7 @@ func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod, has []attached) (vm
 		defer cancel()
 		x.known = x.known && x.version == version
 		x.version = version
+		x.namespace = nil
 		x.checked = time.Now()
 		x.expires = x.checked.Add(vmRetry)
 		if vm, err := c.server.ReadVM(ctx, &pod.ObjectMeta); err == nil {
@@ -64,6 +68,22 @@ func (c *checker) vmOf(ctx context.Context, pod *corev1.Pod, has []attached) (vm
 		c.vms[pod.UID] = x
 	}
 	return x.vm, x.known
+}
+
+// namespaceLabelsOf returns the labels of the Namespace of a VM's pod, and keeps them as long as the VM.
+func (c *checker) namespaceLabelsOf(ctx context.Context, pod *corev1.Pod) (_ map[string]string, known bool) {
+	x := c.vms[pod.UID]
+	if x.namespace == nil {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		stored, err := c.o.Client.Core().Namespaces().Get(ctx, pod.Namespace, metav1.GetOptions{})
+		if err != nil {
+			return nil, false
+		}
+		x.namespace = &metav1.ObjectMeta{Labels: stored.Labels}
+		c.vms[pod.UID] = x
+	}
+	return x.namespace.Labels, true
 }
 
 // pollVM makes vmOf read the VM of a pod again if its owner has edited it. It asks at most once in vmPoll, with one

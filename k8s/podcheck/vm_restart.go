@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/k8s/api/v1alpha1"
+	"picot.dev/picot/k8s/api/wellknown"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/multus"
 	"picot.dev/picot/k8s/cni/records"
@@ -37,9 +38,11 @@ func (c *checker) nextStart(ctx context.Context, vm *request.VM, pod *corev1.Pod
 	if !slices.ContainsFunc(has, func(a attached) bool { return a.Interface == request.PrimaryInterface }) {
 		primary = request.PrimaryAddresses(pod)
 	}
+	restarted := vm.Next()
 	for _, card := range has {
-		x := vm.Machine.Interface(card.Interface)
-		if cniapi.IsVLAN(card.Interface) || x.Unplugged || (len(vm.Machine.Interfaces) > 0 && x.Definition != vm.Instance.Interface(card.Interface).Definition) {
+		now, x := vm.Instance.Interface(card.Interface), restarted.Instance.Interface(card.Interface)
+		removed := x.Unplugged || (x.Name == "" && now.Name != "")
+		if cniapi.IsVLAN(card.Interface) || removed || x.Definition != now.Definition {
 			continue // the next pod does not have this interface
 		}
 		// ports holds the interface and its VLANs.
@@ -51,13 +54,11 @@ func (c *checker) nextStart(ctx context.Context, vm *request.VM, pod *corev1.Pod
 			continue // the missing Network is reported already
 		}
 		name := definitionName(vm, pod, card.Interface)
-		call := c.nextCall(ctx, name, card, ports)
-		err := c.server.Predict(call, card.Interface, primary, func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
-			r.Pod.Namespace = pod.Namespace
-			return c.predict(&request.Input{
-				Call: r, DHCP: dhcp, Pod: next, VM: vm.Next(), Cluster: c.server.ClusterID(), Networks: joinedNetworks{c.o.Source, ports},
-			}, ports)
-		})
+		in := &request.Input{Pod: next, VM: restarted, Cluster: c.server.ClusterID(), Networks: joinedNetworks{c.o.Source, ports}}
+		err := c.predictCall(ctx, in, pod, name, card, ports, primary)
+		if errors.Is(err, cniapi.ErrUnpredictable) {
+			continue
+		}
 		if err != nil && time.Since(c.definitions[name].read) >= vmPoll {
 			delete(c.definitions, name) // its owner may be correcting it
 		}
@@ -70,6 +71,33 @@ func (c *checker) nextStart(ctx context.Context, vm *request.VM, pod *corev1.Pod
 	return nil
 }
 
+// predictCall returns the error with which the next pod of a VM would not get the interface card from the named
+// definition. It completes in, which describes that pod. pod is the present one, and primary lists the addresses of eth0.
+func (c *checker) predictCall(ctx context.Context, in *request.Input, pod *corev1.Pod, name types.NamespacedName, card attached, ports []attached, primary []netip.Addr) error {
+	selection := &multus.Selection{NamespacedName: name}
+	if card.Interface != request.PrimaryInterface { // KubeVirt passes the MAC to Multus only for a further network
+		selection.MAC = in.VM.Instance.Interface(card.Interface).RequestedMAC
+	}
+	call, chain := c.nextCall(ctx, selection, card, ports)
+	if chain != nil && chain.Isolated {
+		// Without the labels, the checker cannot tell whether the Network isolates the VM.
+		in.NamespaceLabels, chain.Isolated = c.namespaceLabelsOf(ctx, pod)
+	}
+	in.Chain = chain
+	all, complete, err := c.server.Predict(call, card.Interface, primary, func(r *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
+		r.Pod.Namespace = pod.Namespace
+		in.Call = r
+		in.DHCP = dhcp
+		return c.predict(in, ports)
+	})
+	// An address that is not chosen yet may be the next hop that the VM asks to be.
+	decidable := complete || in.Pod.Annotations[wellknown.NextHopForAnnotation] == ""
+	if err == nil && decidable && len(all) > 0 && all[0].Assigned {
+		err = c.checkAssigned(in, &all[0], card.Record)
+	}
+	return err
+}
+
 // definitionName returns the NetworkAttachmentDefinition of an interface in a VM's pod, or the zero value.
 func definitionName(vm *request.VM, pod *corev1.Pod, ifname string) types.NamespacedName {
 	namespace := pod.Namespace
@@ -79,12 +107,14 @@ func definitionName(vm *request.VM, pod *corev1.Pod, ifname string) types.Namesp
 	return cmp.Or(multus.Definitions(namespace, vm.Instance.Interface(ifname).Definition)...)
 }
 
-// nextCall returns how the plugin is called for an interface at a VM's next start. If the agent cannot read the
-// configuration in the named definition, it assumes the simplest one that results in these ports.
-func (c *checker) nextCall(ctx context.Context, name types.NamespacedName, card attached, ports []attached) multus.Invocation {
-	if name.Name != "" {
-		if d := c.definitionOf(ctx, name); len(d.networks) > 0 && d.call.Config != nil {
-			return d.call
+// nextCall returns how the plugin is called for an interface at a VM's next start, and the plugins behind it. If the
+// agent cannot read the selected definition, it assumes the simplest configuration that results in these ports.
+func (c *checker) nextCall(ctx context.Context, s *multus.Selection, card attached, ports []attached) (multus.Invocation, *request.Chain) {
+	if s.Name != "" {
+		if d := c.definitionOf(ctx, s.NamespacedName).stored; d != nil {
+			if call, ok := d.Invocation(s); ok {
+				return call, &request.Chain{Definition: s.NamespacedName, Chain: d.Chain(s)}
+			}
 		}
 	}
 	var trunk []cniapi.VLAN
@@ -93,7 +123,16 @@ func (c *checker) nextCall(ctx context.Context, name types.NamespacedName, card 
 			trunk = append(trunk, cniapi.VLAN{ID: id, Network: string(a.Endpoint.Spec.Network)})
 		}
 	}
-	return plainInvocation(string(card.Endpoint.Spec.Network), trunk)
+	return plainInvocation(string(card.Endpoint.Spec.Network), trunk), nil
+}
+
+// checkAssigned checks the addresses that an IPAM plugin is told to give to the interface with the record r.
+func (c *checker) checkAssigned(in *request.Input, a *cniapi.Attachment, r *records.Record) error {
+	err := in.Admit(in.Identities[a.Interface].Reservation, a, a)
+	if err != nil || string(r.Endpoint.Spec.Network) != a.Network {
+		return err
+	}
+	return c.checkFree(r, a, nil)
 }
 
 // predict decides about an interface of a stopped VM. ports holds the records of that interface and of its VLANs.
@@ -130,8 +169,8 @@ func (c *checker) predict(in *request.Input, ports []attached) ([]cniapi.Attachm
 	return all, err
 }
 
-// joinedNetworks is the cache, for the next pod of a workload that has these interfaces. The checker reads no
-// Namespaces, so the problems of the present endpoints tell whether a Network still selects theirs.
+// joinedNetworks is the cache, for the next pod of a workload that has these interfaces. The checker does not
+// watch Namespaces, so the problems of the present endpoints tell whether a Network still selects theirs.
 type joinedNetworks struct {
 	*source.Source
 	has []attached

@@ -11,11 +11,15 @@ package api
 import (
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"net/netip"
 	"path/filepath"
 	"regexp"
 	"strings"
 )
+
+// ErrUnpredictable is the result of a prediction if the outcome of ADD depends on what another plugin does.
+var ErrUnpredictable = errors.New("picot cannot know the result")
 
 // These are the CNI paths of the agent's control socket. Each takes a POST with a [Request]. The body of an
 // error response is a CNI error with code, msg and details.

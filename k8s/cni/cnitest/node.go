@@ -126,14 +126,20 @@ func (n *Node) Start(handle func(*http.ServeMux)) {
 // Exists reports whether the Node has a device.
 func (n *Node) Exists(string) (bool, error) { return !n.DevicesAreGone.Load(), nil }
 
+// Serve returns the CNI server's answer to a request of the plugin.
+func (n *Node) Serve(call *http.Request) *httptest.ResponseRecorder {
+	answer := httptest.NewRecorder()
+	n.mux.ServeHTTP(answer, call.WithContext(n.T.Context()))
+	return answer
+}
+
 // send sends a request to the CNI server as the plugin does, and decodes the answer into out.
 func (n *Node) send(path string, call *cniapi.Request, out any) error {
 	body, err := json.Marshal(call)
 	if err != nil {
 		return err
 	}
-	answer := httptest.NewRecorder()
-	n.mux.ServeHTTP(answer, httptest.NewRequestWithContext(n.T.Context(), http.MethodPost, path, bytes.NewReader(body)))
+	answer := n.Serve(httptest.NewRequest(http.MethodPost, path, bytes.NewReader(body)))
 	if answer.Code == http.StatusOK {
 		return json.Unmarshal(answer.Body.Bytes(), out)
 	}
@@ -200,7 +206,7 @@ func (n *Node) Add(call *cniapi.Request) (err error) {
 }
 
 // Invoke stores the pod, and is like Add with the plugin's own steps that need no network namespace. It returns the
-// request for Del.
+// request for Del. It takes those steps from the prediction, so it cannot test one.
 func (n *Node) Invoke(pod *corev1.Pod, in multus.Invocation, ifname string) (call *cniapi.Request, err error) {
 	defer time.Sleep(time.Second)
 	call = n.Request(pod, "", ifname)
@@ -214,11 +220,11 @@ func (n *Node) Invoke(pod *corev1.Pod, in multus.Invocation, ifname string) (cal
 		err = n.send(cniapi.PathPlan, call, &all)
 		return all, err
 	}
-	all, _, err := plugin.Predict(in.Config, in.Args, ifname, request.PrimaryAddresses(pod), plan)
+	p, err := plugin.Predict(in.Config, in.Args, ifname, request.PrimaryAddresses(pod), plan)
 	if err != nil {
 		return call, err
 	}
-	call.Attachments = all
+	call.Attachments = p.Attachments
 	return call, n.send(cniapi.PathAttach, call, &call.Attachments)
 }
 

@@ -5,8 +5,10 @@ package multus
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/cni/netconf"
 )
 
 // Chain holds what the plugins behind picot in a definition are asked to do, and cannot do on picot's interface.
@@ -57,4 +59,16 @@ func (d *Definition) Chain(s *Selection) (c Chain) {
 		}
 	}
 	return c
+}
+
+// UnknownPlugin returns the type of a plugin beside picot in the definition that picot is not known to work with.
+func (d *Definition) UnknownPlugin() (name string, found bool) {
+	known := []string{"host-device", "sriov", "bandwidth", "firewall", "portmap", "sbr", "tuning", "vrf"}
+	before, _, after := d.plugins()
+	for _, text := range slices.Concat(before, after) {
+		if config, _ := netconf.Parse(text); !slices.Contains(known, config.Type) {
+			return config.Type, true
+		}
+	}
+	return "", false
 }

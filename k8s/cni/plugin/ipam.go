@@ -5,6 +5,7 @@ package plugin
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/netip"
@@ -114,8 +115,11 @@ func (s *setup) assign(r types.Result) error {
 // checkAssigned checks the result of an IPAM plugin against the limits that also apply to a pod's own
 // requests.
 func checkAssigned(a *cniapi.Attachment, r *current.Result) error {
-	if len(r.IPs) > cniapi.MaxAddresses || len(r.Routes) > cniapi.MaxRoutes {
-		return fmt.Errorf("%d addresses and %d routes: an interface can have at most %d and %d", len(r.IPs), len(r.Routes), cniapi.MaxAddresses, cniapi.MaxRoutes)
+	if err := checkCounts(len(r.IPs), len(r.Routes)); err != nil {
+		return err
+	}
+	if slices.Contains(r.Routes, nil) {
+		return errors.New("a route is null: remove it from ipam.routes")
 	}
 	for _, ip := range r.IPs {
 		address := prefixOf(&ip.Address).Addr()
@@ -125,6 +129,14 @@ func checkAssigned(a *cniapi.Attachment, r *current.Result) error {
 		if len(a.Prefixes) > 0 && !slices.ContainsFunc(a.Prefixes, func(p netip.Prefix) bool { return p.Contains(address) }) {
 			return fmt.Errorf("address %s is outside the prefixes of Network %s %v", address, a.Network, a.Prefixes)
 		}
+	}
+	return nil
+}
+
+// checkCounts returns an error if an interface cannot have so many addresses or routes.
+func checkCounts(addresses, routes int) error {
+	if addresses > cniapi.MaxAddresses || routes > cniapi.MaxRoutes {
+		return fmt.Errorf("%d addresses and %d routes: an interface can have at most %d and %d", addresses, routes, cniapi.MaxAddresses, cniapi.MaxRoutes)
 	}
 	return nil
 }

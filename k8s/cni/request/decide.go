@@ -52,8 +52,6 @@ type Input struct {
 	Findings finding.List
 	// Identities has an entry for each result of [Input.Interfaces], by the interface's name.
 	Identities map[string]Identity
-	// Sampled lists the addresses that stand for any free one of an IPAM plugin's range, in a prediction.
-	Sampled []netip.Addr
 }
 
 // Identity is what an interface has before the pod asks for anything.
@@ -197,14 +195,7 @@ func (in *Input) Admit(res *Reservation, a, card *cniapi.Attachment) error {
 		err = in.checkMACRights(&n, res, a)
 	}
 	// A tenant can configure the IPAM plugin, so its addresses count as the tenant's choice.
-	chosen := Addrs(a.Addresses)
-	for i, ip := range chosen {
-		// A sample stands for an ordinary address of its range.
-		for slices.Contains(in.Sampled, ip) && (n.IsNextHop(chosen[i]) || n.NAT.Has(chosen[i])) {
-			chosen[i] = chosen[i].Prev()
-		}
-	}
-	return cmp.Or(err, checkChosenAddresses(in.Pod, &n, res, chosen), in.checkPool(&n, res, a, virtual))
+	return cmp.Or(err, checkChosenAddresses(in.Pod, &n, res, Addrs(a.Addresses)), in.checkPool(&n, res, a, virtual))
 }
 
 // checkPool returns an error if the allocator would refuse an address that the pod asks for, even if it is free.

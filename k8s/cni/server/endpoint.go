@@ -344,16 +344,9 @@ func refOf(e *v1alpha1.NetworkEndpoint) model.EndpointRef {
 	return model.EndpointRef{EndpointKey: keyOf(e), UID: string(e.UID)}
 }
 
-// reserveAssigned reserves the addresses that an IPAM plugin has chosen, except those that a rehearsal has sampled.
+// reserveAssigned reserves the addresses that an IPAM plugin has chosen.
 func (s *Server) reserveAssigned(ctx context.Context, pod *metav1.ObjectMeta, a *cniapi.Attachment, key types.NamespacedName) error {
-	chosen := request.Addrs(a.Addresses)
-	if s.rehearsal != nil && len(s.rehearsal.sampled) > 0 {
-		chosen = s.rehearsal.fixed(a)
-		if len(chosen) == 0 {
-			return nil
-		}
-	}
-	_, err := s.allocatorFor(pod, a).Reserve(ctx, a.Network, key, chosen)
+	_, err := s.allocatorFor(pod, a).Reserve(ctx, a.Network, key, request.Addrs(a.Addresses))
 	return err
 }
 

@@ -100,9 +100,6 @@ func (s *Server) input(r *cniapi.Request, o *podObjects) *request.Input {
 	if s.o.Findings != nil {
 		in.Findings = s.o.Findings()
 	}
-	if s.rehearsal != nil {
-		in.Sampled = s.rehearsal.sampled
-	}
 	return in
 }
 

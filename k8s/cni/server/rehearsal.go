@@ -39,8 +39,6 @@ type rehearsal struct {
 	endpoints []v1alpha1.NetworkEndpoint
 	// given lists the interfaces that the new pod has so far.
 	given []cniapi.Attachment
-	// sampled lists the addresses that stand for any free one of an IPAM range.
-	sampled []netip.Addr
 }
 
 // Rehearse begins the rehearsal for the replacement of a pod. The result rehearses one call of the plugin. It returns
@@ -60,26 +58,27 @@ func (s *Server) Rehearse(pod *corev1.Pod) func(context.Context, multus.Invocati
 }
 
 // Predict runs the plugin's own checks for one call, as [plugin.Predict] does. decide stands in for the agent.
-func (*Server) Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(*cniapi.Request, bool) ([]cniapi.Attachment, error)) error {
-	_, _, err := plugin.Predict(call.Config, call.Args, ifname, primary, decide)
-	return err
+// complete is false if an IPAM plugin has yet to choose one of the addresses.
+func (*Server) Predict(call multus.Invocation, ifname string, primary []netip.Addr, decide func(*cniapi.Request, bool) ([]cniapi.Attachment, error)) (_ []cniapi.Attachment, complete bool, _ error) {
+	p, err := plugin.Predict(call.Config, call.Args, ifname, primary, decide)
+	return p.Attachments, len(p.Choices) == 0, err
 }
 
 // add rehearses one call of the plugin.
 func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifname string) error {
 	x.read.idle = nil
 	var r *cniapi.Request
-	all, sampled, err := plugin.Predict(invocation.Config, invocation.Args, ifname, x.primary, func(asked *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
+	p, err := plugin.Predict(invocation.Config, invocation.Args, ifname, x.primary, func(asked *cniapi.Request, dhcp bool) ([]cniapi.Attachment, error) {
 		r = asked
 		r.ID = cniapi.ID("rehearsal", string(x.pod.UID), ifname)
 		r.Pod = cniapi.Pod{Namespace: x.pod.Namespace, Name: x.pod.Name}
 		return x.decide(ctx, r, dhcp)
 	})
+	all := p.Attachments
 	if err != nil || len(all) == 0 {
 		return err
 	}
 	r.Attachments = all
-	x.sampled = sampled
 	if err := x.checkRoom(r); err != nil {
 		return err
 	}
@@ -88,18 +87,26 @@ func (x *rehearsal) add(ctx context.Context, invocation multus.Invocation, ifnam
 			return err
 		}
 	}
+	for _, choice := range p.Choices {
+		if err := x.checkChoice(ctx, r, choice); err != nil {
+			return err
+		}
+	}
 	for i := range all {
 		a := &all[i]
 		if err := x.give(a); err != nil {
 			return err
 		}
-		if err := x.createEndpoint(ctx, r, a, x.read); err != nil {
+		if err := x.createEndpoint(ctx, r, a); err != nil {
 			return err
 		}
 		if a.Interface == request.PrimaryInterface {
 			x.primary = nil
 			if !a.Guest {
 				x.primary = request.Addrs(a.Addresses)
+				for _, within := range slices.Concat(p.Choices...) {
+					x.primary = append(x.primary, within.First, within.Last)
+				}
 			}
 		}
 	}
@@ -141,16 +148,11 @@ func (x *rehearsal) users(present []v1alpha1.NetworkEndpoint, res *request.Reser
 	return all
 }
 
-// fixed returns the addresses of an attachment that are no samples.
-func (x *rehearsal) fixed(a *cniapi.Attachment) []netip.Addr {
-	return slices.DeleteFunc(request.Addrs(a.Addresses), func(ip netip.Addr) bool { return slices.Contains(x.sampled, ip) })
-}
-
 // give adds an interface to the new pod. It returns an error if an earlier one has its MAC or one of its addresses,
 // which a dry run cannot show.
 func (x *rehearsal) give(a *cniapi.Attachment) error {
 	for _, earlier := range x.given {
-		shares := slices.ContainsFunc(x.fixed(a), func(ip netip.Addr) bool { return slices.Contains(request.Addrs(earlier.Addresses), ip) })
+		shares := slices.ContainsFunc(request.Addrs(a.Addresses), func(ip netip.Addr) bool { return slices.Contains(request.Addrs(earlier.Addresses), ip) })
 		if earlier.Network == a.Network && (earlier.MAC == a.MAC || shares) {
 			return fmt.Errorf("it asks for two interfaces with the same MAC or address in Network %s", a.Network)
 		}
@@ -159,21 +161,25 @@ func (x *rehearsal) give(a *cniapi.Attachment) error {
 	return nil
 }
 
+// admit returns the endpoint of an attachment with its addresses, or the reason why it would never become ready.
+func (x *rehearsal) admit(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment) (*v1alpha1.NetworkEndpoint, error) {
+	e, err := x.describe(r, a, x.read)
+	if err == nil {
+		err = x.allocate(ctx, r, x.read, a, e)
+	}
+	if err == nil && e.Spec.Reservation == "" {
+		err = x.checkConflicts(ctx, types.NamespacedName(keyOf(e)), a)
+	}
+	return e, err
+}
+
 // createEndpoint is like Server.create, but does not wait until the present pod's endpoint is gone.
-func (x *rehearsal) createEndpoint(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment, o *podObjects) error {
-	e, err := x.describe(r, a, o)
+func (x *rehearsal) createEndpoint(ctx context.Context, r *cniapi.Request, a *cniapi.Attachment) error {
+	e, err := x.admit(ctx, r, a)
 	if err != nil {
 		return err
 	}
-	if err := x.allocate(ctx, r, o, a, e); err != nil {
-		return err
-	}
 	x.endpoints = append(x.endpoints, *e)
-	if e.Spec.Reservation == "" {
-		if err := x.checkConflicts(ctx, types.NamespacedName(keyOf(e)), a); err != nil {
-			return err
-		}
-	}
 	if _, exists := x.o.Source.Endpoint(keyOf(e)); exists {
 		return nil // a quota would count the endpoint twice
 	}
