@@ -251,9 +251,10 @@ func (c *checker) checkAll(ctx context.Context) {
 			(&fault{found: refused}).addTo(&report, pod)
 		}
 		if vm, known := c.vmOf(ctx, pod, has); known {
-			found := slices.Concat(report.Findings[first:], ignored(pod, vm, has), c.bypassedShapers(pod, has))
+			refused := c.nextStart(ctx, vm, pod, has)
+			found := slices.Concat(report.Findings[first:], ignored(pod, vm, has, restartStep(refused)), c.bypassedShapers(pod, has))
 			if vm != nil {
-				found = c.checkVM(ctx, vm, pod, has, found)
+				found = c.checkVM(ctx, vm, pod, has, found, refused)
 			} else if f == nil && len(has) > 0 {
 				found = append(found, installation().checkSuccessor(pod, has)...)
 			}

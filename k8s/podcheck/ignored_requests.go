@@ -41,7 +41,8 @@ func requestIgnored(pod *corev1.Pod, cause, remedy string) finding.Finding {
 }
 
 // ignored returns a finding for each kind of request that picot does not act on. vm is nil for an ordinary pod.
-func ignored(pod *corev1.Pod, vm *request.VM, has []attached) (found finding.List) {
+// restart comes from [restartStep].
+func ignored(pod *corev1.Pod, vm *request.VM, has []attached, restart string) (found finding.List) {
 	add := func(cause, remedy string) { found = append(found, requestIgnored(pod, cause, remedy)) }
 	written, place := pod.Annotations, "metadata of the Pod"
 	if vm != nil {
@@ -54,7 +55,7 @@ func ignored(pod *corev1.Pod, vm *request.VM, has []attached) (found finding.Lis
 			}
 		}
 		maps.Copy(written, now)
-		ignoredByVM(pod, vm, len(has) > 0, add)
+		ignoredByVM(pod, vm, len(has) > 0, restart, add)
 	}
 	if keys := keysOf(written, request.IsUnknown); keys != "" {
 		remedy := "remove it, or write one of " + strings.Join(request.KnownAnnotations(), ", ")
@@ -91,7 +92,7 @@ func interfacesWith(text, field string) (names []string) {
 }
 
 // ignoredByVM calls add for each kind of request that KubeVirt has not passed on to a VM's pod.
-func ignoredByVM(pod *corev1.Pod, vm *request.VM, usesPicot bool, add func(cause, remedy string)) {
+func ignoredByVM(pod *corev1.Pod, vm *request.VM, usesPicot bool, restart string, add func(cause, remedy string)) {
 	now, place := vm.Annotations()
 	var outer map[string]string
 	if vm.Machine != nil {
@@ -101,10 +102,10 @@ func ignoredByVM(pod *corev1.Pod, vm *request.VM, usesPicot bool, add func(cause
 		value, ok := now[key]
 		return key != multusNetworksKey && (!ok || value != outer[key])
 	}); keys != "" {
-		add(fmt.Sprintf("annotation %s in metadata of the VirtualMachine does not reach its pod", keys), "move it to spec.template.metadata, and "+request.RestartVM)
+		add(fmt.Sprintf("annotation %s in metadata of the VirtualMachine does not reach its pod", keys), "move it to spec.template.metadata, and "+restart)
 	}
 	if keys := outdated(vm, &pod.ObjectMeta); keys != "" {
-		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), request.RestartVM)
+		add(fmt.Sprintf("annotation %s in %s was changed after the VM started", keys, place), restart)
 	}
 	// If the pod has the invalid annotation too, the VM cannot start, and AttachFailed reports that.
 	if _, err := cniapi.ParseVMRequests(now[wellknown.NetworksAnnotation]); err != nil && now[wellknown.NetworksAnnotation] != pod.Annotations[wellknown.NetworksAnnotation] {
@@ -114,7 +115,7 @@ func ignoredByVM(pod *corev1.Pod, vm *request.VM, usesPicot bool, add func(cause
 		text := all[multusNetworksKey]
 		if fields := settingsIn(text); usesPicot && fields != "" && text != pod.Annotations[multusNetworksKey] {
 			add(fmt.Sprintf("KubeVirt replaces the VM's annotation %s, so its %s did not reach picot", multusNetworksKey, fields),
-				fmt.Sprintf(`write the request like [{"interface": "NAME", "ips": ["10.0.0.5"]}] in the annotation %s in %s, and %s`, wellknown.NetworksAnnotation, place, request.RestartVM))
+				fmt.Sprintf(`write the request like [{"interface": "NAME", "ips": ["10.0.0.5"]}] in the annotation %s in %s, and %s`, wellknown.NetworksAnnotation, place, restart))
 			return
 		}
 	}

@@ -114,7 +114,7 @@ func undeliveredToGuest(n *model.Network, e *model.Endpoint) (found []defect) {
 
 // unleased returns a defect for each request in the spec of a VM that picot's leases do not meet. The map has the
 // Network of each of the pod's interfaces.
-func unleased(vm *request.VM, has []attached, networks map[string]*model.Network) (found []defect) {
+func unleased(vm *request.VM, has []attached, networks map[string]*model.Network, restart string) (found []defect) {
 	has = slices.DeleteFunc(slices.Clone(has), func(a attached) bool { return cniapi.IsVLAN(a.Interface) })
 	dnsLost := len(vm.Instance.DNS.Nameservers) > 0 && len(has) == vm.Instance.Networks // no other server offers them
 	for _, a := range has {
@@ -135,7 +135,7 @@ func unleased(vm *request.VM, has []attached, networks map[string]*model.Network
 		case !leased:
 			add("it has no IPv4 address from picot", "remove the options, or ask for an address")
 		case x.DHCPProblem != nil:
-			add(x.DHCPProblem.Cause, x.DHCPProblem.Remedy+", and "+request.RestartVM)
+			add(x.DHCPProblem.Cause, x.DHCPProblem.Remedy+", and "+restart)
 		}
 	}
 	if dnsLost && len(has) > 0 {

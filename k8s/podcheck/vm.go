@@ -20,9 +20,18 @@ import (
 	"picot.dev/picot/k8s/cni/request"
 )
 
-// checkVM returns the findings of a VM's pod: those in "found", and the VM's requests that have no effect. A restart
-// would leave the VM stopped if picot refuses its next pod, so no remedy advises one then.
-func (c *checker) checkVM(ctx context.Context, vm *request.VM, pod *corev1.Pod, has []attached, found finding.List) finding.List {
+// restartStep returns the step of a remedy that gives a VM a new pod. refused is the error of [checker.nextStart]. A
+// restart would leave the VM stopped if picot refuses its next pod, so no remedy advises one then.
+func restartStep(refused error) string {
+	if refused != nil {
+		return "correct what would keep the VM from starting: " + refused.Error()
+	}
+	return request.RestartVM
+}
+
+// checkVM returns the findings of a VM's pod: those in "found", and the VM's requests that have no effect. refused is
+// the error of [checker.nextStart].
+func (c *checker) checkVM(ctx context.Context, vm *request.VM, pod *corev1.Pod, has []attached, found finding.List, refused error) finding.List {
 	if len(has) == 0 {
 		if len(found) > 0 || !hasSandbox(pod) { // its owner may be correcting a refused request
 			c.pollVM(ctx, pod)
@@ -38,14 +47,12 @@ func (c *checker) checkVM(ctx context.Context, vm *request.VM, pod *corev1.Pod, 
 		}
 	}
 	labels := maps.Collect(profileOf(pod).Labels())
-	for _, d := range slices.Concat(strayLabels(vm, rules, labels, has[0].Endpoint.Spec.PodLabels), unleased(vm, has, networks)) {
+	restart := restartStep(refused)
+	for _, d := range slices.Concat(strayLabels(vm, rules, labels, has[0].Endpoint.Spec.PodLabels, restart), unleased(vm, has, networks, restart)) {
 		found = append(found, requestIgnored(pod, d.Cause, d.Remedy))
 	}
-	if err := c.nextStart(ctx, vm, pod, has); err != nil {
-		for i := range found {
-			found[i].Remedy = strings.ReplaceAll(found[i].Remedy, request.RestartVM, "correct what would keep the VM from starting: "+err.Error())
-		}
-		refusal := request.RefusalOf(err)
+	if refused != nil {
+		refusal := request.RefusalOf(refused)
 		found = append(found, requestIgnored(pod, "the VM would not start again: "+refusal.Cause, cmp.Or(refusal.Remedy, "correct the VM's template")))
 	}
 	if len(rules) > 0 || len(found) > 0 {
@@ -71,7 +78,7 @@ func (c *checker) absentFromVM(ctx context.Context, vm *request.VM, pod *corev1.
 		e, target := &has[i].Endpoint.Spec, w.Target()
 		w.Network = string(e.Network)
 		if !satisfies(e, &w) {
-			found = append(found, defect{missing: true, Remedy: request.RestartVM, Cause: fmt.Sprintf(
+			found = append(found, defect{missing: true, Remedy: restartStep(c.nextStart(ctx, vm, pod, has)), Cause: fmt.Sprintf(
 				"%s has another MAC or address than the annotation %s in %s asks for", target, wellknown.NetworksAnnotation, place)})
 		}
 	}

@@ -27,7 +27,7 @@ import (
 
 // nextStart returns the error with which picot would refuse the pod of a VM's next start, as far as the caches tell.
 func (c *checker) nextStart(ctx context.Context, vm *request.VM, pod *corev1.Pod, has []attached) error {
-	if vm.Machine == nil {
+	if vm == nil || vm.Machine == nil || len(has) == 0 {
 		return nil
 	}
 	next := &metav1.ObjectMeta{Namespace: pod.Namespace, OwnerReferences: pod.OwnerReferences, Annotations: vm.Machine.TemplateAnnotations,

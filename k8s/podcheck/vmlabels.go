@@ -121,7 +121,7 @@ func describeLabel(labels map[string]string, key string) string {
 
 // strayLabels returns a defect for each label on which a rule depends, and in which a VM, its instance and its pod
 // differ. The pod has the labels "now", and started with atStart.
-func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]string) (found []defect) {
+func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]string, restart string) (found []defect) {
 	migrated := podLabelsFrom(vm, vm.Instance.Labels, atStart)
 	restarted, meant := migrated, migrated
 	if vm.Machine != nil {
@@ -139,11 +139,11 @@ func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]stri
 		key := cmp.Or(r.disputed(inEffect, migrated), r.disputed(inEffect, restarted))
 		var d defect
 		if key != "" {
-			d = unevenLabel(vm, &r, key, inEffect)
+			d = unevenLabel(vm, &r, key, inEffect, restart)
 		} else {
 			key = r.disputed(restarted, meant)
 			d.Cause = fmt.Sprintf("%s selects by the label %s, which does not reach the pod from metadata of the VirtualMachine", r.name, key)
-			d.Remedy = "set it in spec.template.metadata, and " + request.RestartVM
+			d.Remedy = "set it in spec.template.metadata, and " + restart
 		}
 		if !reported[key] && len(found) < maxStrayLabels {
 			reported[key] = true
@@ -154,7 +154,7 @@ func strayLabels(vm *request.VM, rules []labelRule, now, atStart map[string]stri
 }
 
 // unevenLabel returns the defect of a label that differs between a VM's pod, its instance and its template.
-func unevenLabel(vm *request.VM, r *labelRule, key string, pod map[string]string) defect {
+func unevenLabel(vm *request.VM, r *labelRule, key string, pod map[string]string, restart string) defect {
 	d := defect{
 		Cause: fmt.Sprintf("%s selects by the label %s, which is %s for the running pod, %s after a migration", r.name, key,
 			describeLabel(pod, key), describeLabel(vm.Instance.Labels, key)),
@@ -166,7 +166,7 @@ func unevenLabel(vm *request.VM, r *labelRule, key string, pod map[string]string
 	}
 	switch {
 	case r.grant && vm.Machine != nil:
-		d.Remedy = "set it in spec.template.metadata of the VirtualMachine, and " + request.RestartVM
+		d.Remedy = "set it in spec.template.metadata of the VirtualMachine, and " + restart
 	case r.grant:
 		d.Remedy = "recreate the VirtualMachineInstance with the right label"
 	}

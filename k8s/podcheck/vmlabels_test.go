@@ -52,7 +52,7 @@ func TestLabelWithoutLastingEffectIsReported(t *testing.T) {
 		vm := &request.VM{Instance: &multus.VM{}, Machine: &multus.VM{TemplateLabels: c.template}}
 		vm.Instance.Labels = c.instance
 		vm.Machine.Labels = c.outer
-		got := strayLabels(vm, labelRules(&c.network, []model.Policy{c.policy}, "default"), c.pod, c.atStart)
+		got := strayLabels(vm, labelRules(&c.network, []model.Policy{c.policy}, "default"), c.pod, c.atStart, request.RestartVM)
 		text := ""
 		for _, d := range got {
 			text += d.Cause + ": " + d.Remedy
@@ -100,7 +100,7 @@ func TestSettingThatNoLeaseHasIsReported(t *testing.T) {
 		request.TrimVM(vm.Instance)
 		a := attached{Record: &records.Record{Interface: cnitest.LANInPod}}
 		a.Endpoint.Spec.Addresses = []v1alpha1.IPAddress{v1alpha1.IPAddress(c.address)}
-		got := unleased(vm, []attached{a}, map[string]*model.Network{cnitest.LANInPod: {DHCP: model.DHCP{ServerInNetwork: c.ownServer}}})
+		got := unleased(vm, []attached{a}, map[string]*model.Network{cnitest.LANInPod: {DHCP: model.DHCP{ServerInNetwork: c.ownServer}}}, request.RestartVM)
 		if len(got) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(got), c.want) {
 			t.Errorf("%s: got %v, want %q", name, got, c.want)
 		}

@@ -69,7 +69,7 @@ func TestRequestWithoutEffectIsReported(t *testing.T) {
 		if c.plain {
 			vm = nil
 		}
-		got := ignored(stripPod(pod), vm, []attached{{}}).Strings()
+		got := ignored(stripPod(pod), vm, []attached{{}}, request.RestartVM).Strings()
 		if len(got) != min(len(c.want), 1) || !strings.Contains(strings.Join(got, ""), c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
@@ -95,7 +95,7 @@ func TestIgnoredFieldIsAcceptedAndReported(t *testing.T) {
 			}
 			net1 := attached{Record: &records.Record{}}
 			net1.Interface = "net1"
-			got := ignored(stripPod(pod), nil, []attached{net1})
+			got := ignored(stripPod(pod), nil, []attached{net1}, request.RestartVM)
 			if len(got) != c.findings || len(got.WithCode(finding.RequestIgnored)) != c.findings {
 				t.Errorf("got %q, want %d findings RequestIgnored", got.Strings(), c.findings)
 			}
