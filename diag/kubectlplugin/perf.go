@@ -141,11 +141,12 @@ func (p *perf) startPairs(ctx context.Context) (err error) {
 	}
 	for _, pod := range p.pods {
 		if pod.problem != "" {
-			cause := cmp.Or(p.onNode(ctx, pod.node)...)
-			return model.Fault{
-				Cause:  strings.TrimSuffix(fmt.Sprintf("start %s on %s: %s; %s", pod.name, pod.node, pod.problem, cause.Cause), "; "),
-				Remedy: cmp.Or(cause.Remedy, "check that the node has room for the pods, or raise --timeout"),
+			f := model.Fault{Cause: pod.problem, Remedy: "check that the node has room for the pods, or raise --timeout"}
+			if known := p.onNode(ctx, pod.node); len(known) > 0 {
+				f.Cause += "; " + known[0].Cause
+				f.Remedy = cmp.Or(known[0].Remedy, f.Remedy)
 			}
+			return f.In(fmt.Sprintf("start %s on %s", pod.name, pod.node))
 		}
 	}
 	return nil
