@@ -125,8 +125,11 @@ func waitsOf(pid, log int) (w waits) {
 		_, _ = fmt.Sscan(string(text), &ran, &waited)
 		w.forCPU += time.Duration(waited)
 		text, _ = os.ReadFile(dir + "/stat")
-		w.runnable = w.runnable || bytes.Contains(text, []byte(") R "))
-		w.inKernel = w.inKernel || bytes.Contains(text, []byte(") D "))
+		// The state follows the thread's name, which is in parentheses and may contain any byte (proc_pid_stat(5)).
+		var state string
+		_, _ = fmt.Sscan(string(text[bytes.LastIndexByte(text, ')')+1:]), &state)
+		w.runnable = w.runnable || state == "R"
+		w.inKernel = w.inKernel || state == "D"
 	}
 	return w
 }

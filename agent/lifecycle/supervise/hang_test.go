@@ -5,11 +5,14 @@ package supervise
 import (
 	"context"
 	"os"
+	"os/exec"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"picot.dev/picot/internal/testkit"
 )
 
 func TestOnlyAHungAgentIsReplaced(t *testing.T) {
@@ -53,6 +56,23 @@ func TestWaitsOfAProcessAreRead(t *testing.T) {
 	if w := waitsOf(os.Getpid(), unix.Stderr); w.forCPU == 0 || !w.runnable {
 		t.Errorf("this process has never waited for a CPU, or does not run: %+v", w)
 	}
+}
+
+func TestNameOfAThreadIsNotItsState(t *testing.T) {
+	shell := exec.CommandContext(t.Context(), "sh", "-c", `printf 'a) R b) D c' >/proc/$$/comm; echo; read -r line`)
+	_, err := shell.StdinPipe()
+	testkit.Must(t, err)
+	renamed, err := shell.StdoutPipe()
+	testkit.Must(t, err)
+	testkit.Must(t, shell.Start())
+	t.Cleanup(func() { _ = shell.Wait() })
+	_, err = renamed.Read(make([]byte, 1))
+	testkit.Must(t, err)
+
+	testkit.Until(t, "the shell to count as asleep", func() bool {
+		w := waitsOf(shell.Process.Pid, unix.Stderr)
+		return !w.runnable && !w.inKernel
+	})
 }
 
 func TestFullPipeOfTheLogIsAWait(t *testing.T) {
