@@ -97,14 +97,13 @@ func holders(is func(fd, info string) bool) []string {
 
 // programHolders describes the processes that have a BPF program, or the bpf_link that attaches it, open.
 func programHolders(id uint32) string {
-	line := fmt.Sprintf("prog_id:\t%d\n", id)
 	found := holders(func(fd, info string) bool {
 		target, err := os.Readlink(fd)
 		if err != nil || !strings.HasPrefix(target, "anon_inode:bpf") {
 			return false
 		}
 		text, err := os.ReadFile(info)
-		return err == nil && strings.Contains(string(text), line)
+		return err == nil && strings.TrimSpace(lineOf(string(text), "prog_id:")) == fmt.Sprint(id)
 	})
 	return cmp.Or(strings.Join(found, ", "), "no process that is visible from here")
 }
