@@ -7,9 +7,10 @@
 package nft
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/google/nftables"
@@ -160,6 +161,24 @@ func Subscribe() (*nlwatch.Socket, error) {
 	return nlwatch.Subscribe(unix.NETLINK_NETFILTER, unix.NFNLGRP_NFTABLES)
 }
 
-// Concerns reports whether a datagram may be about one of picot's tables. Each notification of a change contains
-// its table's name. A false match costs only a comparison.
-func Concerns(datagram []byte) bool { return bytes.Contains(datagram, []byte("picot-")) }
+// Concerns reports whether a datagram is about one of picot's tables, or cannot be decoded.
+func Concerns(datagram []byte) bool {
+	const headerSize = 4 // struct nfgenmsg
+	messages, err := syscall.ParseNetlinkMessage(datagram)
+	if err != nil {
+		return true
+	}
+	for _, m := range messages {
+		attributes, err := netlink.NewAttributeDecoder(m.Data[min(headerSize, len(m.Data)):])
+		if err != nil {
+			return true
+		}
+		for attributes.Next() {
+			// Chains, rules, sets and their elements name their table in an attribute with this number too.
+			if attributes.Type() == unix.NFTA_TABLE_NAME && strings.HasPrefix(attributes.String(), "picot-") {
+				return true
+			}
+		}
+	}
+	return false
+}
