@@ -4,6 +4,7 @@ package install
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -34,15 +35,18 @@ func (n Node) checkStarts(ctx context.Context, binary string) error {
 	}
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Env = append(os.Environ(), "CNI_COMMAND=VERSION")
-	out, err := cmd.CombinedOutput()
-	if err == nil && strings.Contains(string(out), `"supportedVersions"`) {
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	var answer struct{ SupportedVersions []string }
+	if err == nil && json.Unmarshal(out, &answer) == nil && len(answer.SupportedVersions) > 0 {
 		return nil
 	}
 	why := "it prints no CNI versions"
 	if err != nil {
 		why = err.Error()
 	}
-	if line, _, _ := strings.Cut(string(out), "\n"); line != "" {
+	if line, _, _ := strings.Cut(stderr.String()+string(out), "\n"); line != "" {
 		why += ": " + line
 	}
 	return n.fault(finding.CNINotInstalled,

@@ -201,6 +201,8 @@ func TestPluginThatDoesNotStartIsNotInstalled(t *testing.T) {
 		"it is not a program": "\x7fELF",
 		"it crashes":          "#!/bin/sh\necho panic >&2; exit 2",
 		"it is not a plugin":  "#!/bin/sh\necho hello",
+		"it logs to stdout": `#!/bin/sh
+echo starting; echo '{"supportedVersions": ["1.0.0"]}'`,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -3,8 +3,8 @@
 package plugin
 
 import (
-	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -70,7 +70,8 @@ func (c *call) detach() error {
 // pod may have one with which that plugin always fails. The pod must still end.
 func (c *call) freeAddresses(d *delegate) error {
 	err := d.free()
-	if err != nil && !bytes.Contains(c.StdinData, []byte(`"ipam"`)) {
+	var exact map[string]json.RawMessage // unlike a struct, a map tells the spellings of a key apart
+	if err != nil && json.Unmarshal(c.StdinData, &exact) == nil && exact["ipam"] == nil {
 		fmt.Fprintln(os.Stderr, "picot: if the pod has an address from the IPAM plugin, it stays allocated:", err)
 		return nil
 	}

@@ -14,6 +14,23 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
+func TestOnlyTheSectionIPAMInLowerCaseCanFailDEL(t *testing.T) {
+	t.Setenv("CNI_PATH", t.TempDir()) // without its program, the IPAM plugin always fails
+	for fields, fails := range map[string]bool{
+		`"name": "lan", "ipam": {"type": "static"}`:      true,
+		`"name": "lan", "\u0069pam": {"type": "static"}`: true,
+		`"name": "lan", "IPAM": {"type": "static"}`:      false,
+		`"name": "ipam", "IPAM": {"type": "static"}`:     false,
+	} {
+		c, _ := parse(&skel.CmdArgs{StdinData: []byte(`{"network": "lan", ` + fields + `}`)})
+		d, err := c.delegate()
+		testkit.Must(t, err)
+		if err := c.freeAddresses(d); (err != nil) != fails {
+			t.Errorf("with %s, DEL returns %v; want an error: %t", fields, err, fails)
+		}
+	}
+}
+
 func TestDELAndGCReleaseOnlyTheirOwnDevices(t *testing.T) {
 	testkit.RequireRoot(t)
 	node, dir := testnet.New(t, "node"), t.TempDir()

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -92,14 +93,15 @@ func (s *setup) acquireLease() error {
 	defer cancel()
 	d, _ := s.delegate() // previousResult has reported its error
 	lease, err := invoke.DelegateAdd(ctx, d.plugin, d.stdin, &childExec{})
-	if err != nil && (ctx.Err() != nil || strings.Contains(err.Error(), "no more tries")) {
-		return retryLater("no DHCP server gave %s a lease in Network %s: check that the server runs and has a free address; "+
-			"in a pod or VM it needs the role DHCPServer, and for a LAN read the Events in kubectl describe pnet %[2]s", s.IfName, usertext.Shell(s.Network))
+	if err == nil {
+		return s.acceptLease(lease)
 	}
-	if err != nil {
-		return daemonError(ctx, err)
+	check := "check"
+	if ctx.Err() == nil { // the daemon has given up, or has refused the configuration
+		check = fmt.Sprintf("IPAM plugin dhcp: %v: check the network configuration and the log of the node's DHCP daemon, and", err)
 	}
-	return s.acceptLease(lease)
+	return retryLater("no DHCP server gave %s a lease in Network %s: %s that the server runs and has a free address; "+
+		"in a pod or VM it needs the role DHCPServer, and for a LAN read the Events in kubectl describe pnet %[2]s", s.IfName, usertext.Shell(s.Network), check)
 }
 
 // acceptLease checks a lease, which any host on the link may have sent, and stores its address and routes.
@@ -185,13 +187,16 @@ func (c *call) askDaemon(command func(context.Context, string, []byte, invoke.Ex
 	return nil
 }
 
-// daemonError adds the remedy to an error of the plugin dhcp, whose errors differ only in their text.
+// noDaemon begins an error of the plugin dhcp, whose errors all have the same code. Test: TestPodsLeaseFromTheLAN.
+const noDaemon = "error dialing DHCP daemon"
+
+// daemonError adds the remedy to an error of the plugin dhcp.
 func daemonError(ctx context.Context, err error) error {
-	switch {
-	case strings.HasPrefix(err.Error(), "failed to find plugin"):
-		return retryLater("this node lacks the CNI plugin dhcp: install the reference CNI plugins, and start their DHCP daemon")
-	case ctx.Err() != nil, strings.HasPrefix(err.Error(), "error dialing DHCP daemon"):
+	if ctx.Err() != nil || strings.HasPrefix(err.Error(), noDaemon) {
 		return retryLater(`no DHCP daemon answers at /run/cni/dhcp.sock on this node: run the CNI plugin as "dhcp daemon", as the systemd unit cni-dhcp does`)
+	}
+	if _, err := invoke.FindInPath("dhcp", filepath.SplitList(os.Getenv("CNI_PATH"))); err != nil {
+		return retryLater("this node lacks the CNI plugin dhcp: install the reference CNI plugins, and start their DHCP daemon")
 	}
 	return retryLater("IPAM plugin dhcp: %v: check the network configuration, and the log of the node's DHCP daemon", err)
 }
