@@ -16,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	policyv1 "k8s.io/api/policy/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -231,7 +232,7 @@ func (r *replacer) eviction(p *corev1.Pod) *rest.Request {
 // evictionFailed returns the obstacle for the error of an eviction. There is none if the pod is gone.
 func evictionFailed(err error) (none model.Fault) {
 	switch {
-	case strings.Contains(strings.ToLower(strings.ReplaceAll(err.Error(), " ", "")), "disruptionbudget"):
+	case apierrors.HasStatusCause(err, policyv1.DisruptionBudgetCause):
 		return model.Fault{Cause: fmt.Sprintf("it cannot be evicted yet: %.600v", err), Remedy: "wait, or let its PodDisruptionBudget allow a disruption"}
 	case client.IgnoreOutdated(err) != nil:
 		return failed(err)

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"picot.dev/picot/internal/savedtest"
@@ -17,6 +18,12 @@ func podOfReplicaSet() *corev1.Pod {
 	return &corev1.Pod{
 		Namespace: "shop", Name: "db-1", UID: "own-uid", OwnerReferences: []metav1.OwnerReference{owner},
 		Spec: corev1.PodSpec{NodeName: "node"},
+	}
+}
+
+func TestNameOfAPodDoesNotBlameADisruptionBudget(t *testing.T) {
+	if o := evictionFailed(apierrors.NewNotFound(corev1.Resource("pods"), "disruptionbudget-exporter")); o != (obstacle{}) {
+		t.Errorf("a pod that is gone has the obstacle %v", o)
 	}
 }
 

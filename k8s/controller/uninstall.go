@@ -53,13 +53,14 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 	for _, step := range []struct {
 		resource, what string
 		do             func(ctx context.Context, resource string) (int, error)
+		deletes        bool // false if the step only edits the objects
 	}{
-		{"nodes", "taints of new Nodes", untaint},
-		{v1alpha1.ResourceFDBEntries, "FDBEntries", u.bindings},
-		{v1alpha1.ResourceNeighbors, "Neighbors", u.bindings},
-		{v1alpha1.ResourceNetworkEndpoints, "finalizers of NetworkEndpoints", u.finalizers},
-		{v1alpha1.ResourceNetworks, "finalizers of Networks", u.networkFinalizers},
-		{"leases", "Leases in the namespace " + v1alpha1.NodesNamespace, u.deleteLeases},
+		{"nodes", "taints of new Nodes", untaint, false},
+		{v1alpha1.ResourceFDBEntries, "FDBEntries", u.bindings, true},
+		{v1alpha1.ResourceNeighbors, "Neighbors", u.bindings, true},
+		{v1alpha1.ResourceNetworkEndpoints, "finalizers of NetworkEndpoints", u.finalizers, false},
+		{v1alpha1.ResourceNetworks, "finalizers of Networks", u.networkFinalizers, false},
+		{"leases", "Leases in the namespace " + v1alpha1.NodesNamespace, u.deleteLeases, true},
 	} {
 		n, err := step.do(ctx, step.resource)
 		if n > 0 {
@@ -68,7 +69,7 @@ func Uninstall(ctx context.Context, config *rest.Config, namespace string, dryRu
 		if err != nil {
 			return err
 		}
-		if dryRun && !strings.HasPrefix(step.what, "finalizers") {
+		if dryRun && step.deletes {
 			gone[step.resource] = n
 		}
 	}

@@ -4,7 +4,6 @@ package rollout
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -21,7 +20,7 @@ type waitingPod struct {
 	gateway bool
 }
 
-func noRoom(p *corev1.Pod, at place, missing []string) *waitingPod {
+func noRoom(p *corev1.Pod, at place, missing corev1.ResourceList) *waitingPod {
 	w := &waitingPod{uid: p.UID, gateway: at.program == gatewayName}
 	value := "resources (or dedicated.resources)"
 	if w.gateway {
@@ -29,12 +28,12 @@ func noRoom(p *corev1.Pod, at place, missing []string) *waitingPod {
 	}
 	w.Finding = finding.Finding{
 		Code: finding.NoRoom, Object: model.Ref{Kind: "Pod", Namespace: p.Namespace, Name: p.Name}, Severity: finding.Problem,
-		Cause: fmt.Sprintf("it waits because node %s lacks %s for it", at.node, strings.Join(missing, " and ")),
+		Cause: fmt.Sprintf("it waits because node %s lacks %s for it", at.node, strings.Join(amountsOf(missing), " and ")),
 		// Without the cordon, a waiting pod would take the room first. No remedy stops the old pod, because nothing shows
 		// that the new one will start.
 		Remedy: fmt.Sprintf("run kubectl cordon %[1]s, move other pods off the node, and run kubectl uncordon %[1]s when this pod has started", at.node),
 	}
-	if !slices.ContainsFunc(missing, func(amount string) bool { return strings.HasSuffix(amount, " "+string(corev1.ResourcePods)) }) {
+	if _, isFull := missing[corev1.ResourcePods]; !isFull {
 		w.Remedy += "; or lower the requests in the chart's value " + value
 	}
 	return w

@@ -14,9 +14,9 @@ import (
 	"k8s.io/utils/ptr"
 )
 
-// missingRoom returns the amounts, such as "200m cpu", that a node with these pods lacks for the pod p. Like the
-// scheduler's plugin NodeResourcesFit, it ignores a resource that p does not request.
-func missingRoom(p *corev1.Pod, pods []corev1.Pod, node *corev1.Node) (amounts []string) {
+// missingRoom returns the amounts that a node with these pods lacks for the pod p. Like the scheduler's plugin
+// NodeResourcesFit, it ignores a resource that p does not request.
+func missingRoom(p *corev1.Pod, pods []corev1.Pod, node *corev1.Node) corev1.ResourceList {
 	needed := requestsOf(p)
 	maps.DeleteFunc(needed, func(_ corev1.ResourceName, q resource.Quantity) bool { return q.IsZero() })
 	for i := range pods {
@@ -27,12 +27,20 @@ func missingRoom(p *corev1.Pod, pods []corev1.Pod, node *corev1.Node) (amounts [
 			}
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(needed)) {
-		missing := needed[name]
-		missing.Sub(node.Status.Allocatable[name])
-		if missing.Sign() > 0 {
-			amounts = append(amounts, readable(missing)+" "+string(name))
+	missing := corev1.ResourceList{}
+	for name, amount := range needed {
+		amount.Sub(node.Status.Allocatable[name])
+		if amount.Sign() > 0 {
+			missing[name] = amount
 		}
+	}
+	return missing
+}
+
+// amountsOf returns texts such as "200m cpu".
+func amountsOf(list corev1.ResourceList) (amounts []string) {
+	for _, name := range slices.Sorted(maps.Keys(list)) {
+		amounts = append(amounts, readable(list[name])+" "+string(name))
 	}
 	return amounts
 }

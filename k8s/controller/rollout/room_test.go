@@ -60,7 +60,7 @@ func TestRoomIsCountedAsTheSchedulerCountsIt(t *testing.T) {
 		for _, spec := range x.specs {
 			pods = append(pods, *decode[corev1.Pod](t, fmt.Sprintf("{spec: {%s}, status: {%s}}", spec, x.status)))
 		}
-		if got := strings.Join(missingRoom(agent, pods, node), ", "); got != x.lacks {
+		if got := strings.Join(amountsOf(missingRoom(agent, pods, node)), ", "); got != x.lacks {
 			t.Errorf("%s: the node lacks %q, want %q", name, got, x.lacks)
 		}
 	}
