@@ -13,14 +13,21 @@ import (
 	"strings"
 )
 
+// ofproto/trace answers only in text, in which these are two actions. The tests of package gateway compare the count
+// with a real switch.
+const (
+	normalAction   = " NORMAL\n"
+	resubmitAction = "resubmit("
+)
+
 // Resubmits returns how many extra flow table look-ups (OpenFlow resubmits) the bridge makes for a frame before
 // the action NORMAL, which may send it to another router. It only traces the frame, and does not send it.
 func (d *Driver) Resubmits(ctx context.Context, frame string) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	text, err := d.control(ctx, "ofproto/trace", d.opt.Bridge, frame)
-	text, _, _ = strings.Cut(text, " NORMAL\n")
-	return strings.Count(text, "resubmit("), err
+	text, _, _ = strings.Cut(text, normalAction)
+	return strings.Count(text, resubmitAction), err
 }
 
 // control sends one JSON-RPC command to ovs-vswitchd's control socket, as ovs-appctl(8) does.
