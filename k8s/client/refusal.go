@@ -27,39 +27,61 @@ func (r Refusal) Error() string { return r.Message }
 type refuser struct {
 	message *regexp.Regexp
 	remedy  string // $1 stands for the first group of message
-	// byTenant is true if a tenant can provoke the refusal in its own namespace.
-	byTenant bool
+	kind    refusalKind
 }
 
-const webhookFailed = `failed calling webhook "`
+// refusalKind groups the refusers that picot treats alike. The zero value stands for no refusal.
+type refusalKind int
 
-// refusers is never changed. The API server's status codes do not tell these apart, so only its messages can.
+const (
+	brokenRule refusalKind = iota + 1 // a tenant can provoke it in its own namespace
+	deadWebhook
+	fullDatabase
+	missingRight
+)
+
+// refusers is never changed. The API server's status codes do not tell these apart, so only its messages can. Test:
+// TestRealServerSaysWhatPicotReadsInItsRefusals.
 var refusers = []refuser{
-	{regexp.MustCompile(webhookFailed + `([^"]+)"`),
-		"repair the admission webhook $1, or exempt picot's service accounts in its configuration", false},
+	{regexp.MustCompile(`failed calling webhook "([^"]+)"`),
+		"repair the admission webhook $1, or exempt picot's service accounts in its configuration", deadWebhook},
 	{regexp.MustCompile(`admission webhook "([^"]+)" denied`),
-		"exempt picot's service accounts from that rule of the admission webhook $1", true},
+		"exempt picot's service accounts from that rule of the admission webhook $1", brokenRule},
 	{regexp.MustCompile(`ValidatingAdmissionPolicy 'picot-`),
-		"install picot's chart or manifests again, in the version of its image", true},
+		"install picot's chart or manifests again, in the version of its image", brokenRule},
 	{regexp.MustCompile(`ValidatingAdmissionPolicy '([^']+)'`),
-		"exempt picot's service accounts from the ValidatingAdmissionPolicy $1", true},
+		"exempt picot's service accounts from the ValidatingAdmissionPolicy $1", brokenRule},
 	{regexp.MustCompile(`(?:exceeded|failed|status unknown for) quota: ([^\s,:]+)`),
-		"raise or delete the ResourceQuota $1", true},
+		"raise or delete the ResourceQuota $1", brokenRule},
 	{regexp.MustCompile(`database space exceeded`),
-		"free space in etcd, and disarm its alarm NOSPACE", false},
-	{regexp.MustCompile(`is forbidden: User "[^"]+" cannot`),
-		"install picot's chart or manifests again, which grant this right", false},
+		"free space in etcd, and disarm its alarm NOSPACE", fullDatabase},
+	{regexp.MustCompile(`forbidden: User "[^"]+" cannot`),
+		"install picot's chart or manifests again, which grant this right", missingRight},
 }
 
-// refuserOf returns the remedy for the message of a refusal, and whether a tenant can provoke it. The remedy is
-// empty if the message is no refusal.
-func refuserOf(message string) (remedy string, byTenant bool) {
+// refuserOf returns the remedy for the message of a refusal, and its kind. The remedy is empty if the message is no
+// refusal. The leftmost phrase counts, because the server's own words precede those of a webhook or a policy.
+func refuserOf(message string) (remedy string, kind refusalKind) {
+	first := len(message)
 	for _, r := range refusers {
-		if match := r.message.FindStringSubmatchIndex(message); match != nil {
-			return string(r.message.ExpandString(nil, r.remedy, message, match)), r.byTenant
+		if match := r.message.FindStringSubmatchIndex(message); match != nil && match[0] < first {
+			first = match[0]
+			remedy, kind = string(r.message.ExpandString(nil, r.remedy, message, match)), r.kind
 		}
 	}
-	return "", false
+	return remedy, kind
+}
+
+// LacksRight reports whether the API server's authorizer has refused a request. Admission uses the same status code.
+func LacksRight(err error) bool {
+	_, kind := refuserOf(err.Error())
+	return kind == missingRight
+}
+
+// ViolatesPodSecurity reports whether Pod Security Admission has refused a pod. It takes a message, because an Event
+// keeps nothing else of a refusal. Test: TestRealServerSaysWhatPicotReadsInItsRefusals.
+func ViolatesPodSecurity(message string) bool {
+	return strings.Contains(message, "is forbidden: violates PodSecurity")
 }
 
 // RefusalRemedy returns the remedy for an error of the API server, or "" if the error is no refusal.
@@ -72,12 +94,12 @@ func RefusalRemedy(err error) string {
 // namespace in which picot is installed.
 func RefusalFindings(all []Refusal, program model.Ref, system string) (list finding.List) {
 	for _, r := range all {
-		remedy, byTenant := refuserOf(r.Message)
+		remedy, kind := refuserOf(r.Message)
 		f := finding.Finding{
 			Code: finding.WriteRefused, Object: program, Severity: finding.Problem, Remedy: remedy,
 			Cause: fmt.Sprintf("the API server refuses to write %s: %s", r.Resource, r.Message),
 		}
-		if byTenant && !slices.Contains([]string{"", system, v1alpha1.NodesNamespace}, r.Namespace) {
+		if kind == brokenRule && !slices.Contains([]string{"", system, v1alpha1.NodesNamespace}, r.Namespace) {
 			f.Severity = finding.Workload
 			f.Cause = fmt.Sprintf("the API server refuses to write %s in namespace %s: %s", r.Resource, r.Namespace, r.Message)
 		}

@@ -42,6 +42,7 @@ func TestLastingRefusalIsReportedWithItsRemedy(t *testing.T) {
 	}{
 		{`Internal error occurred: failed calling webhook "a.example.com": connection refused`, "repair the admission webhook a.example.com,", finding.Problem},
 		{`admission webhook "a.example.com" denied the request: no`, "rule of the admission webhook a.example.com", finding.Workload},
+		{`admission webhook "a.example.com" denied the request: failed calling webhook "b"`, "rule of the admission webhook a.example.com", finding.Workload},
 		{`ValidatingAdmissionPolicy 'labels' with binding 'b' denied request`, "ValidatingAdmissionPolicy labels", finding.Workload},
 		{`events "e" is forbidden: exceeded quota: small, requested: count/events=1`, "ResourceQuota small", finding.Workload},
 		{`events is forbidden: User "u" cannot create resource "events"`, "chart or manifests", finding.Problem},

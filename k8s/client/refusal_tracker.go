@@ -4,7 +4,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -36,6 +35,7 @@ type refusals struct {
 type refusal struct {
 	Refusal
 	remedy      string
+	kind        refusalKind
 	first, last time.Time
 }
 
@@ -67,7 +67,7 @@ func keyOf(request *http.Request) string { return request.Method + " " + request
 
 // refused records an error message of the API server, if it is a refusal.
 func (r *refusals) refused(request *http.Request, message string, sent time.Time) {
-	remedy, _ := refuserOf(message)
+	remedy, kind := refuserOf(message)
 	if remedy == "" {
 		return
 	}
@@ -81,7 +81,7 @@ func (r *refusals) refused(request *http.Request, message string, sent time.Time
 	} else if r.count(target.Resource) >= maxRefusals {
 		return
 	}
-	r.byRequest[keyOf(request)] = &refusal{Refusal: target, remedy: remedy, first: sent, last: time.Now()}
+	r.byRequest[keyOf(request)] = &refusal{Refusal: target, remedy: remedy, kind: kind, first: sent, last: time.Now()}
 }
 
 func (r *refusals) count(resource string) (n int) {
@@ -100,7 +100,7 @@ func (r *refusals) passed(request *http.Request) {
 	defer r.mu.Unlock()
 	x := r.byRequest[keyOf(request)]
 	delete(r.byRequest, keyOf(request))
-	if x != nil && strings.Contains(x.Message, webhookFailed) {
+	if x != nil && x.kind == deadWebhook {
 		maps.DeleteFunc(r.byRequest, func(_ string, other *refusal) bool { return other.remedy == x.remedy })
 	}
 }
@@ -150,10 +150,7 @@ func (o *observing) record(request *http.Request, response *http.Response, sent 
 		o.refusals.passed(request)
 		return
 	}
-	var status struct{ Message string }
-	if json.Unmarshal(peek(response), &status) == nil {
-		o.refusals.refused(request, status.Message, sent)
-	}
+	o.refusals.refused(request, messageOf(response), sent)
 }
 
 // canDryRun reports whether the parameter dryRun is certain to keep a request from changing anything. A deletion

@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,13 +13,11 @@ import (
 	"strings"
 )
 
-// These texts occur in the API server's answers. Its status codes do not tell the cases apart.
+// These texts occur in the API server's answers. Its status codes do not tell the cases apart. Test:
+// TestRealServerSaysWhatPicotReadsInItsRefusals.
 const (
-	lacksRight      = "forbidden: User "
 	admissionStarts = "forbidden: not yet ready to handle request"
-	// The roles let all users read /readyz, so a server that refuses this path has not read the roles.
-	readyzRefused = "cannot get path"
-	cachesEmpty   = "[-]informer-sync failed"
+	cachesEmpty     = "[-]informer-sync failed"
 )
 
 // errServerStarting replaces the refusals of an API server that cannot judge requests yet.
@@ -38,8 +37,8 @@ type startAware struct {
 
 // RoundTrip implements http.RoundTripper.
 func (s *startAware) RoundTrip(request *http.Request) (*http.Response, error) {
-	response, refusal, err := s.send(request)
-	if err != nil || !strings.Contains(refusal, lacksRight) {
+	response, kind, err := s.send(request)
+	if err != nil || kind != missingRight {
 		return response, err
 	}
 	if request.Body != nil && request.GetBody == nil {
@@ -61,18 +60,19 @@ func (s *startAware) RoundTrip(request *http.Request) (*http.Response, error) {
 	return response, err
 }
 
-// send sends a request. If the answer is Forbidden, it also returns that answer's text.
-func (s *startAware) send(request *http.Request) (_ *http.Response, refusal string, _ error) {
+// send sends a request. If the answer is Forbidden, it also returns the kind of the refusal.
+func (s *startAware) send(request *http.Request) (*http.Response, refusalKind, error) {
 	response, err := s.next.RoundTrip(request)
 	if err != nil || response.StatusCode != http.StatusForbidden {
-		return response, "", err
+		return response, 0, err
 	}
-	refusal = string(peek(response))
-	if strings.Contains(refusal, admissionStarts) {
+	message := messageOf(response)
+	_, kind := refuserOf(message)
+	if kind == 0 && strings.HasSuffix(message, admissionStarts) {
 		_ = response.Body.Close()
-		return nil, "", errServerStarting
+		return nil, 0, errServerStarting
 	}
-	return response, refusal, nil
+	return response, kind, nil
 }
 
 // checkStarted asks /readyz with the credentials of a refused request. It ignores the server's other health checks,
@@ -84,13 +84,20 @@ func (s *startAware) checkStarted(refused *http.Request) error {
 		return err
 	}
 	defer response.Body.Close()
-	switch text := string(peek(response)); {
-	case strings.Contains(text, readyzRefused):
+	switch _, kind := refuserOf(messageOf(response)); {
+	case kind == missingRight: // the roles let all users read /readyz, so the server has not read them
 		return fmt.Errorf("%w: if this lasts, allow this user to get the path /readyz", errServerStarting)
-	case strings.Contains(text, cachesEmpty):
+	case strings.Contains(string(peek(response)), cachesEmpty):
 		return errServerStarting
 	}
 	return nil
+}
+
+// messageOf returns the message of a response whose body is a Status, or else "".
+func messageOf(response *http.Response) string {
+	var status struct{ Message string }
+	_ = json.Unmarshal(peek(response), &status) // a proxy may answer in any format
+	return status.Message
 }
 
 // peek returns the beginning of a response's body, and leaves the whole body for the next reader.

@@ -80,6 +80,7 @@ func TestOnlyAStartedServerCanRefuseARight(t *testing.T) {
 		{"some roles are read", noRole, answer{failed, "[+]etcd ok\n[-]informer-sync failed: reason withheld\n"}, true},
 		{"admission starts", `nodes "n" is forbidden: not yet ready to handle request`, ready, true},
 		{"the right is missing", noRole, ready, false},
+		{"a webhook quotes a starting server", `admission webhook "a" denied the request: pods is forbidden: not yet ready to handle request`, ready, false},
 		{"another check fails", noRole, answer{failed, "[-]etcd failed: reason withheld\n[+]informer-sync ok\n"}, false},
 		{"a proxy hides the path", noRole, answer{forbidden, "access denied"}, false},
 	} {

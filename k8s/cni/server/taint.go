@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -72,7 +71,7 @@ func (s *Server) untaint(ctx context.Context, node *corev1.Node) error {
 // taintRemedy returns the remedy for a failed removal of the taint.
 func taintRemedy(err error) string {
 	remedy := client.RefusalRemedy(err)
-	if remedy == "" || strings.Contains(err.Error(), "is forbidden: User") {
+	if remedy == "" || client.LacksRight(err) {
 		return "set remove-startup-taint in the chart, or apply deploy/options/startup-taint.yaml"
 	}
 	return remedy
