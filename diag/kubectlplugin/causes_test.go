@@ -31,20 +31,25 @@ func warning(kind, name, reason, message string) corev1.Event {
 
 // For a pod that cannot start, status prints the kubelet's Event or the container's own message.
 func TestStatusNamesWhyAPodDoesNotStart(t *testing.T) {
-	const pull = `Failed to pull image "picot": 401 Unauthorized`
+	pull := &corev1.ContainerStateWaiting{Reason: "ImagePullBackOff", Message: `Back-off pulling image "picot": ErrImagePull: 401 Unauthorized`}
 	for _, x := range []struct {
 		events      warnings
+		waits       *corev1.ContainerStateWaiting
 		ended, want string
 	}{
 		{events: warnings{warning("Pod", "a", "FailedMount", `MountVolume.SetUp failed for volume "cni-conf" : /etc/cni/net.d is not a directory`)},
 			want: `FailedMount: .*not a directory: set the chart's value platform`},
 		{events: warnings{warning("Pod", "other", "FailedMount", "x"), warning("Pod", "a", "FailedCreatePodSandBox", "no pause image")},
 			want: `FailedCreatePodSandBox: no pause image: remove`},
-		{events: warnings{warning("Pod", "a", "Failed", "Error: ImagePullBackOff"), warning("Pod", "a", "Failed", pull)},
+		{events: warnings{warning("Pod", "a", "Failed", "Error: ImagePullBackOff")}, waits: pull,
 			want: `401 Unauthorized: correct the chart's values image`},
 		{ended: "starting\npicot: disk full\n", want: `container install-cni of pod a ended with status 1: picot: disk full: `},
+		{ended: `picot: write to volume "cni-conf": disk full`, want: `disk full: remove this cause`},
+		{events: warnings{warning("Pod", "a", "FailedCreatePodSandBox", `failed to pull image "pause"`)}, want: `"pause": remove this cause`},
 	} {
 		p := pod("a", "node1", corev1.PodPending, "PodInitializing")
+		p.Spec.Volumes = []corev1.Volume{{Name: "cni-conf"}}
+		p.Status.InitContainerStatuses = []corev1.ContainerStatus{{Name: "install-cni", State: corev1.ContainerState{Waiting: x.waits}}}
 		if x.ended != "" {
 			p.Status.InitContainerStatuses = []corev1.ContainerStatus{{
 				Name: "install-cni", LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: x.ended}},

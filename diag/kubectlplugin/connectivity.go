@@ -324,9 +324,10 @@ func (t *connectivity) inspect(ctx context.Context, pods []*testPod) error {
 		starting[p.Name] = slices.ContainsFunc(p.Status.ContainerStatuses, func(s corev1.ContainerStatus) bool { return s.Started != nil && !*s.Started })
 	}
 	failures := map[string]int32{}
+	failedStarts := []string{"Failed", "FailedScheduling", "FailedMount", "FailedCreatePodContainer", "FailedCreatePodSandBox"}
 	for _, e := range events.Items {
 		warnings[e.InvolvedObject.Name] = ": " + fromPlugin(e.Message)
-		if strings.HasPrefix(e.Reason, "Failed") {
+		if slices.Contains(failedStarts, e.Reason) {
 			failures[e.InvolvedObject.Name] += max(e.Count, 1)
 		}
 	}

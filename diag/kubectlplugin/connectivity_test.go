@@ -145,7 +145,7 @@ func TestWaitEndsForAPodThatKeepsFailing(t *testing.T) {
 			answerWith(w, corev1.PodList{Items: []corev1.Pod{pod("stuck", "node1", corev1.PodPending, "")}})
 		case "/api/v1/namespaces/test/events":
 			stuck := corev1.ObjectReference{Name: "stuck"}
-			events = append(events, corev1.Event{InvolvedObject: stuck, Reason: "MissingClusterDNS"},
+			events = append(events, corev1.Event{InvolvedObject: stuck, Reason: "FailedToRetrieveImagePullSecret"},
 				corev1.Event{InvolvedObject: stuck, Reason: "FailedCreatePodSandBox", Message: "no sandbox"})
 			answerWith(w, corev1.EventList{Items: events})
 		default:

@@ -80,7 +80,7 @@ func (c *cluster) readController(ctx context.Context, f *facts) error {
 		cause := c.warnings.notRunning(&p)
 		if cause != "" {
 			f.controller = append(f.controller, finding.Finding{
-				Code: finding.ControllerReplicaNotRunning, Object: podRef(&p), Severity: finding.Note, Cause: cause, Remedy: startRemedy(cause, &p),
+				Code: finding.ControllerReplicaNotRunning, Object: podRef(&p), Severity: finding.Note, Cause: cause, Remedy: c.warnings.startRemedy(&p),
 			})
 		}
 	}
@@ -103,7 +103,7 @@ func (c *cluster) whyNoController(x finding.Finding, pods []corev1.Pod) finding.
 	if len(running) == 0 {
 		cause := c.warnings.notRunning(&pods[0])
 		x.Cause = inactive + cause
-		x.Remedy = startRemedy(cause, &pods[0])
+		x.Remedy = c.warnings.startRemedy(&pods[0])
 		if condition(&pods[0], corev1.PodScheduled).Status == corev1.ConditionFalse {
 			x.Remedy = "uncordon a node if all are cordoned, or " + x.Remedy
 		}

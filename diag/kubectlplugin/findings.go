@@ -34,7 +34,7 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 		for _, p := range f.agentPods {
 			if p.Name == a.pod {
 				x.Cause = f.warnings.notRunning(&p)
-				x.Remedy = startRemedy(x.Cause, &p)
+				x.Remedy = f.warnings.startRemedy(&p)
 			}
 		}
 	default:
@@ -44,11 +44,15 @@ func (f *facts) silentAgent(a agent, err error) finding.Finding {
 	return x
 }
 
+// noPodNetwork begins the message of a Node that lacks only its CNI configuration. The kubelet gives the same reason for
+// all its faults. Test: TestKubeletHasThePhraseForAMissingPodNetwork.
+const noPodNetwork = "container runtime network not ready"
+
 // notReady reports whether the state of a Node explains a silent agent. A missing pod network does not, because the
 // agent uses the node's network.
 func notReady(n *corev1.Node) bool {
 	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
-		lacksOnlyCNI := strings.HasPrefix(c.Message, "container runtime network not ready")
+		lacksOnlyCNI := strings.HasPrefix(c.Message, noPodNetwork)
 		return c.Type == corev1.NodeReady && c.Status != corev1.ConditionTrue && !lacksOnlyCNI
 	})
 }
@@ -133,7 +137,7 @@ func (f *facts) rollout() (all finding.List) {
 		}
 		set := daemonSetOf(&p)
 		state := cmp.Or(f.warnings.notRunning(&p), "pod "+p.Name+" is not ready")
-		advice := startRemedy(state, &p)
+		advice := f.warnings.startRemedy(&p)
 		if log := logCommand(&p); log != "" {
 			advice = "read " + log + "; then correct the cause"
 		}
@@ -147,10 +151,10 @@ func (f *facts) rollout() (all finding.List) {
 		old := f.agentPodOn(client.DaemonPodNode(&p))
 		if old != nil && daemonSetOf(old) != set {
 			x.Cause = "the node changes to the DaemonSet " + set + ": " + state
-			x.Remedy = "if this lasts, " + startRemedy(x.Cause, &p)
+			x.Remedy = "if this lasts, " + f.warnings.startRemedy(&p)
 		}
-		if cniVolume.MatchString(x.Cause) || client.IsGated(&p) {
-			x.Remedy = startRemedy(x.Cause, &p)
+		if f.warnings.mountFails(&p) || client.IsGated(&p) {
+			x.Remedy = f.warnings.startRemedy(&p)
 		}
 		if client.IsGated(&p) && old != nil && old.DeletionTimestamp != nil {
 			x.Remedy = "on a full node, wait until pod " + old.Name + " has ended; " + x.Remedy

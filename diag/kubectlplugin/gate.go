@@ -55,7 +55,7 @@ func (f *facts) withImageFault(x finding.Finding, gated *corev1.Pod) finding.Fin
 	}
 	cause := f.warnings.notRunning(&pods[i])
 	x.Cause = fmt.Sprintf("it waits for room, and its image %s runs nowhere: %s", imageOf(gated), cause)
-	x.Remedy = startRemedy(cause, &pods[i]) + ", or roll back (helm rollback)"
+	x.Remedy = f.warnings.startRemedy(&pods[i]) + ", or roll back (helm rollback)"
 	return x
 }
 
@@ -69,7 +69,7 @@ func failsToStart(p corev1.Pod) bool {
 
 // whyUnscheduled explains a pod that has no node yet, and whose node has no other pod of the same program.
 func (f *facts) whyUnscheduled(p *corev1.Pod) (cause, remedy string) {
-	cause, remedy = notRunning(p), startRemedy("", p)
+	cause, remedy = notRunning(p), f.warnings.startRemedy(p)
 	for _, x := range lacksRoom(p, f.controller) {
 		if hasDedicatedLabel(p) {
 			x.Remedy = dedicatedRemedy(client.DaemonPodNode(p))

@@ -53,7 +53,7 @@ func (f *facts) checkGateways(n *count, explained map[string]bool) (all finding.
 		if object.Name == "" {
 			object = podRef(&p)
 		}
-		x := finding.Finding{Code: finding.GatewayNotReady, Object: object, Severity: finding.Problem, Cause: cause, Remedy: startRemedy(cause, &p)}
+		x := finding.Finding{Code: finding.GatewayNotReady, Object: object, Severity: finding.Problem, Cause: cause, Remedy: f.warnings.startRemedy(&p)}
 		if client.IsGated(&p) && !slices.ContainsFunc(serving, func(a agent) bool { return a.node == client.DaemonPodNode(&p) }) {
 			x.Cause, x.Remedy = f.whyUnscheduled(&p)
 		}

@@ -20,6 +20,8 @@ func TestStatusReportsEachFaultOfAGatewayOnce(t *testing.T) {
 	down := finding.List{{Code: finding.GatewayDatabaseDown, Object: finding.Node("node1"), Severity: finding.Problem, Cause: "no database"}}
 	ready := readyAgent("old", "node1")
 	unready := pod("new", "node1", corev1.PodRunning, "")
+	creating := pod("new", "node1", corev1.PodPending, "ContainerCreating")
+	creating.Spec.Volumes = []corev1.Volume{{Name: "openvswitch"}}
 	probe := warning("Pod", "new", "Unhealthy", "Readiness probe failed: no database")
 	for name, x := range map[string]struct {
 		pods    []corev1.Pod
@@ -29,7 +31,7 @@ func TestStatusReportsEachFaultOfAGatewayOnce(t *testing.T) {
 	}{
 		"ready": {pods: []corev1.Pod{ready}, want: `OVN gateways: 1, 1 ready\n$`},
 		"no Open vSwitch": {
-			pods:  []corev1.Pod{pod("new", "node1", corev1.PodPending, "ContainerCreating")},
+			pods:  []corev1.Pod{creating},
 			event: warning("Pod", "new", "FailedMount", `MountVolume.SetUp failed for volume "openvswitch" : hostPath type check failed`),
 			want:  `1, 0 ready\n\nproblems:\n  Node node1: .*\[GatewayNotReady\] => start Open vSwitch.*\n$`,
 		},

@@ -46,7 +46,7 @@ func (c *cluster) checkNames(ctx context.Context) (finding.List, error) {
 		p := &pods[0]
 		x.Severity = finding.Problem
 		x.Cause = fmt.Sprintf("DNS gets no new addresses for Service %s, because %s", someOf(services), c.warnings.notRunning(p))
-		x.Remedy = startRemedy(x.Cause, p)
+		x.Remedy = c.warnings.startRemedy(p)
 	}
 	return finding.List{x}, nil
 }

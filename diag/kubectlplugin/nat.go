@@ -114,7 +114,7 @@ func (f *facts) natController(blocked []string) finding.List {
 		x.Remedy = "set the chart's value nat.enabled=true"
 	case !slices.ContainsFunc(replicas, isRunning):
 		x.Cause = fmt.Sprintf("the routers of Network %s are not kept up to date, because %s", networks, f.warnings.notRunning(&replicas[0]))
-		x.Remedy = startRemedy(x.Cause, &replicas[0])
+		x.Remedy = f.warnings.startRemedy(&replicas[0])
 	case unready >= 0:
 		x.Cause = "pod " + replicas[unready].Name + " runs, but is not ready"
 		x.Remedy = "if this lasts, read the cause in " + logsOf(system, replicas[unready].Name)

@@ -31,6 +31,13 @@ func ownerOf(e *v1alpha1.NetworkEndpoint) string {
 	return fmt.Sprintf("NetworkEndpoint %s/%s", e.Namespace, e.Name)
 }
 
+// libcni, with which runtimes and Multus run a plugin, begins its errors with these words. An Event keeps only the text.
+// Test: TestErrorOfLibCNINamesThePlugin.
+const (
+	pluginFailed = "plugin type="
+	picotFailed  = pluginFailed + `"picot"`
+)
+
 // waitingPod explains why a pod that requests picot networks has no sandbox yet. It returns nil for all other
 // pods. failure is the container runtime's last error for the pod.
 func waitingPod(p *corev1.Pod, failure string) finding.List {
@@ -38,7 +45,7 @@ func waitingPod(p *corev1.Pod, failure string) finding.List {
 		return nil
 	}
 	networks := p.Annotations[wellknown.NetworksAnnotation]
-	if networks == "" && strings.Contains(failure, `type="picot"`) {
+	if networks == "" && strings.Contains(failure, picotFailed) {
 		networks = p.Annotations["k8s.v1.cni.cncf.io/networks"]
 	} else if networks == "" {
 		return nil
@@ -82,7 +89,7 @@ func (c *cluster) sandboxFailures(ctx context.Context, namespace string) map[str
 
 // fromPlugin strips the prefix that the kubelet and the container runtime add to a CNI plugin's error.
 func fromPlugin(message string) string {
-	if i := strings.Index(message, "plugin type="); i >= 0 {
+	if i := strings.Index(message, pluginFailed); i >= 0 {
 		return message[i:]
 	}
 	return message

@@ -3,8 +3,8 @@
 package kubectlplugin
 
 import (
-	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -56,7 +56,12 @@ func (c *cluster) summaries(ctx context.Context) ([]answer, period, error) {
 // lastWrite returns when a Lease was last renewed. It prefers the API server's record to the node's clock.
 func lastWrite(l *coordinationv1.Lease) time.Time {
 	for _, f := range l.ManagedFields {
-		if f.Time != nil && f.FieldsV1 != nil && bytes.Contains(f.FieldsV1.GetRawBytes(), []byte(`"f:renewTime"`)) {
+		var owned struct {
+			Spec struct {
+				RenewTime *struct{} `json:"f:renewTime"`
+			} `json:"f:spec"`
+		}
+		if f.Time != nil && f.FieldsV1 != nil && json.Unmarshal(f.FieldsV1.GetRawBytes(), &owned) == nil && owned.Spec.RenewTime != nil {
 			return f.Time.Time
 		}
 	}

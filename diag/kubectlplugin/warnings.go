@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -52,9 +51,21 @@ func brief(message string) string {
 // notRunning is like the function notRunning, but prefers a container's last words or the kubelet's newest warning
 // to a state such as PodInitializing, which names no cause.
 func (w warnings) notRunning(p *corev1.Pod) string {
+	cause, _ := w.explain(p)
+	return cause
+}
+
+// mountFails reports whether a pod does not run because one of its volumes cannot be mounted.
+func (w warnings) mountFails(p *corev1.Pod) bool {
+	_, reason := w.explain(p)
+	return reason == "FailedMount"
+}
+
+// explain returns the result of notRunning, and the reason of the Event that it quotes, if any.
+func (w warnings) explain(p *corev1.Pod) (cause, reason string) {
 	state := notRunning(p)
 	if state == "" || p.Spec.NodeName == "" {
-		return state
+		return state, ""
 	}
 	for _, c := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses) {
 		end := cmp.Or(c.State.Terminated, c.LastTerminationState.Terminated)
@@ -64,38 +75,44 @@ func (w warnings) notRunning(p *corev1.Pod) string {
 		lines := strings.Split(strings.TrimSpace(end.Message), "\n")
 		killed := end.ExitCode > 128 // then the log's last line is not the cause
 		if end.Message == "" || killed {
-			return state
+			return state, ""
 		}
-		return fmt.Sprintf("container %s of pod %s ended with status %d: %s", c.Name, p.Name, end.ExitCode, brief(lines[len(lines)-1]))
+		return fmt.Sprintf("container %s of pod %s ended with status %d: %s", c.Name, p.Name, end.ExitCode, brief(lines[len(lines)-1])), ""
+	}
+	if client.LacksImage(p) { // the container's state has the registry's answer, which the newest Event omits
+		return brief(state), ""
 	}
 	for _, e := range w {
 		if e.InvolvedObject.UID == p.UID && e.InvolvedObject.Name == p.Name && namesCause(&e) {
-			return fmt.Sprintf("pod %s does not start: %s: %s", p.Name, e.Reason, brief(e.Message))
+			return fmt.Sprintf("pod %s does not start: %s: %s", p.Name, e.Reason, brief(e.Message)), e.Reason
 		}
 	}
-	return state
+	return state, ""
 }
 
-// namesCause reports whether a warning can explain why a scheduled pod does not start. After a failed pull the
-// kubelet keeps repeating "Error: ImagePullBackOff", which would hide the registry's answer.
+// namesCause reports whether a warning can explain why a scheduled pod does not start.
 func namesCause(e *corev1.Event) bool {
 	harmless := []string{"BackOff", "FailedScheduling", "DNSConfigForming", "MissingClusterDNS", "FailedToRetrieveImagePullSecret"}
-	return !slices.Contains(harmless, e.Reason) && e.Message != "Error: ImagePullBackOff" && e.Message != "Error: ErrImagePull"
+	return !slices.Contains(harmless, e.Reason)
 }
 
-// cniVolume matches the kubelet's messages about the volumes of the CNI directories.
-var cniVolume = regexp.MustCompile(`(volume "|unmounted volumes=\[[^\]]*)cni-(conf|bin)`)
+func hasVolume(p *corev1.Pod, name string) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.Name == name })
+}
 
-// startRemedy returns the remedy for the cause for which one of picot's pods does not run.
-func startRemedy(cause string, p *corev1.Pod) string {
+// startRemedy returns the remedy for the cause for which one of picot's pods does not run. Only the kubelet's
+// message names the volume that fails, so those remedies leave that comparison to the reader.
+func (w warnings) startRemedy(p *corev1.Pod) string {
 	switch {
 	case client.IsGated(p):
 		return gateRemedy(p)
-	case cniVolume.MatchString(cause):
-		return "set the chart's value platform (k3s, k3d, rke2, gke, openshift or standard), or cni.confDir and cni.binDir, to match the node's CNI directories"
-	case strings.Contains(cause, `volume "openvswitch"`):
-		return "start Open vSwitch on the node, or exclude the node with the chart's value gateway.nodeSelector"
-	case strings.Contains(cause, "ImagePull") || strings.Contains(cause, "pull image") || strings.Contains(cause, "ErrImage"):
+	case w.mountFails(p) && hasVolume(p, "cni-conf"):
+		return "set the chart's value platform (k3s, k3d, rke2, gke, openshift or standard), or cni.confDir and cni.binDir, to match the node's CNI directories; " +
+			"if the volume is not cni-conf or cni-bin, read " + describeCommand(p) + " instead"
+	case w.mountFails(p) && hasVolume(p, "openvswitch"):
+		return "start Open vSwitch on the node, or exclude the node with the chart's value gateway.nodeSelector; " +
+			"if the volume is not openvswitch, read " + describeCommand(p) + " instead"
+	case client.LacksImage(p):
 		return "correct the chart's values image and imagePullSecrets"
 	case hasDedicatedLabel(p) && (p.Spec.NodeName == "" || p.Status.Phase == corev1.PodFailed): // the scheduler or the kubelet refuses it
 		return dedicatedRemedy(client.DaemonPodNode(p))
@@ -120,7 +137,7 @@ func (w warnings) failedCreate(kind, prefix string) string {
 
 // createRemedy returns the remedy for the API server's refusal of one of picot's pods.
 func createRemedy(cause string) string {
-	if strings.Contains(cause, "violates PodSecurity") {
+	if client.ViolatesPodSecurity(cause) {
 		return "give picot's namespace the label pod-security.kubernetes.io/enforce=privileged"
 	}
 	return "make the API server admit picot's pods"

@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
+	"picot.dev/picot/k8s/client"
 )
 
 // Tenants read the condition NATReady, and every agent receives each change of it. So a message quotes only the
@@ -84,7 +85,7 @@ func (s *state) obstacle(n *network, set *appsv1.ReplicaSet, needed int) (c caus
 		return c.Type == appsv1.ReplicaSetReplicaFailure && c.Status == corev1.ConditionTrue
 	})
 	switch routers := s.routersOf(set); {
-	case slices.ContainsFunc(routers, lacksImage):
+	case slices.ContainsFunc(routers, client.LacksImage):
 		return cause{ReasonImageNotPulled, "a node cannot pull the routers' image: " +
 			"ask an administrator to check the image and its pull secret, and then to delete this network's pods in the namespace " + wellknown.NATNamespace}, true
 	case slices.ContainsFunc(routers, isUnschedulable):
@@ -137,16 +138,6 @@ func trimEndpoint(e *v1alpha1.NetworkEndpoint) *v1alpha1.NetworkEndpoint {
 func isUnschedulable(p *corev1.Pod) bool {
 	c := podCondition(p, corev1.PodScheduled)
 	return c.Status == corev1.ConditionFalse && c.Reason == corev1.PodReasonUnschedulable
-}
-
-func lacksImage(p *corev1.Pod) bool {
-	// These are the reasons in pkg/kubelet/images/types.go and k8s.io/cri-api/pkg/errors.
-	reasons := []string{
-		"ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "ImageInspectError", "RegistryUnavailable", "SignatureValidationFailed",
-	}
-	return slices.ContainsFunc(p.Status.ContainerStatuses, func(c corev1.ContainerStatus) bool {
-		return c.State.Waiting != nil && slices.Contains(reasons, c.State.Waiting.Reason)
-	})
 }
 
 // hasCrashed stays true between the restarts of a container that keeps failing.
