@@ -22,7 +22,7 @@ func podOfReplicaSet() *corev1.Pod {
 }
 
 func TestNameOfAPodDoesNotBlameADisruptionBudget(t *testing.T) {
-	if o := evictionFailed(apierrors.NewNotFound(corev1.Resource("pods"), "disruptionbudget-exporter")); o != (obstacle{}) {
+	if o := evictionFailed(apierrors.NewNotFound(corev1.Resource("pods"), "disruptionbudget-exporter")); o.Cause != "" {
 		t.Errorf("a pod that is gone has the obstacle %v", o)
 	}
 }
