@@ -96,7 +96,8 @@ func (g *gates) sync(ctx context.Context, name string) (done bool, err error) {
 				if len(missingRoom(p, append(pods, *later), node)) == 0 {
 					continue
 				}
-				if err := g.nominate(ctx, later, ""); err != nil {
+				// The cache may not show the nomination yet. The write then fails, and the next call decides again.
+				if err := g.setNomination(ctx, later, ""); err != nil {
 					return false, err
 				}
 			}

@@ -20,6 +20,11 @@ func (g *gates) nominate(ctx context.Context, p *corev1.Pod, node string) error 
 	if p.Status.NominatedNodeName == node {
 		return nil
 	}
+	return g.setNomination(ctx, p, node)
+}
+
+// setNomination is like nominate, but also writes if p seems to have that nomination already.
+func (g *gates) setNomination(ctx context.Context, p *corev1.Pod, node string) error {
 	if err := g.patch(ctx, p, map[string]any{"status": map[string]any{"nominatedNodeName": node}}, "status"); err != nil {
 		return fmt.Errorf("set the nominated node of pod %s: %w", p.Name, err)
 	}
