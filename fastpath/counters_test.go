@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
@@ -46,7 +47,7 @@ func everyWay(t *testing.T) (*stepped, []way) {
 	return s, []way{{a, b}, {a, c}, {c, a}, {a, first}, {c, first}, {first, a}, {first, c}, {second, a}, {second, c}}
 }
 
-func (e *end) counters() Counters {
+func (e *end) counters() ledger.Counters {
 	if e.port == nil {
 		return e.s.UplinkCounters(e.number)
 	}
@@ -206,7 +207,7 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 				undo()
 				w.from.replug(1024)
 				w.to.replug(1024)
-				if used := w.from.counters(); used != (Counters{}) {
+				if used := w.from.counters(); used != (ledger.Counters{}) {
 					t.Fatalf("%s: a new socket begins with the counters %v", what, used)
 				}
 				c.block(w)
@@ -223,7 +224,7 @@ func TestEveryObstacleCountsItsDropsAndFreesTheirChunks(t *testing.T) {
 				s.run()
 				arrived, _ := w.arrived()
 				got := w.from.counters()
-				allCounted := got.RX == frames && got.RXBytes == size && got.Unaccounted() == 0
+				allCounted := got.RX == frames && got.RXBytes == size && unaccounted(got) == 0
 				if !allCounted || got.Drops[reason] == 0 || got.Verdicts[walk.Dropped] != frames-uint64(len(arrived)) {
 					t.Fatalf("%s: %d of %d frames arrived, want drops for %v; the counters are %+v", what, len(arrived), frames, reason, got)
 				}

@@ -3,326 +3,62 @@
 package fastpath
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
-	"sync/atomic"
-	"time"
 
-	"picot.dev/picot/fastpath/flowlog"
-	"picot.dev/picot/fastpath/offload"
-	"picot.dev/picot/fastpath/table"
-	"picot.dev/picot/fastpath/walk"
-	"picot.dev/picot/internal/filter"
-	"picot.dev/picot/internal/packet"
-	"picot.dev/picot/internal/spsc"
+	"picot.dev/picot/fastpath/ledger"
 )
 
-// A capture gives another goroutine copies of frames, with the verdict of each. A worker copies a frame into a
-// record, and the worker that sends or drops the frame completes that record:
-//
-//	free ─ filled ─ completed ─ finished ─ reader (Drain) ─ returned ─ free
-//
-// A worker that has no free record counts the frame as missed. It never waits for the reader and never wakes
-// it. Without a capture, the only cost is a few nil checks. The workers' side is in worker_capture.go.
-
-// MaxSnaplen is the maximum and the default number of bytes that a capture keeps of a frame. It is the same as in
-// tcpdump, and more than any packet has.
-const MaxSnaplen = 256 << 10
-
-const (
-	// These constants limit the memory of a packet capture; sizes are in bytes. A capture allocates at most
-	// captureMemory per worker, and at most totalCaptureMemory in total.
-	//
-	// A record needs a block of at most maxBlock bytes for the frame's data, recordSize bytes for itself, and
-	// slotsSize bytes in the rings for each worker. With a short snaplen a worker has maxRecords records, which is
-	// enough for 80 ms at 200,000 frames per second.
-	captureMemory      = 9 << 20
-	totalCaptureMemory = 8 * captureMemory
-	maxRecords         = 16384
-	minBlock           = 128
-	maxBlock           = 2048
-	recordSize         = 176
-	slotsSize          = 8
-
-	// maxCaptured is the length of the longest packet with its outer headers.
-	maxCaptured = headroom + offload.MaxLen
-)
+// This file starts and ends a packet capture. Package ledger records the frames.
 
 // ErrCapturing means that another capture is already running.
 var ErrCapturing = errors.New("another capture runs")
 
-// Device identifies a workload port or an uplink. The zero value identifies no device.
-type Device struct {
-	Port   table.PortID // the ID of the workload port, or 0 if the device is not a workload port
-	uplink uint16       // the uplink's number plus one, or 0 if the device is not an uplink
-}
-
-// PortDevice returns the Device for a workload port.
-func PortDevice(id table.PortID) Device { return Device{Port: id} }
-
-// UplinkDevice returns the Device for the uplink with this number.
-func UplinkDevice(number int) Device { return Device{uplink: uint16(number + 1)} }
-
-// Uplink returns the uplink's number, or false if d is not an uplink.
-func (d Device) Uplink() (number int, ok bool) { return int(d.uplink) - 1, d.uplink != 0 }
-
-// CaptureOptions select the frames to capture. A filter with its zero value matches all frames.
-type CaptureOptions struct {
-	Snaplen int // the number of bytes to keep of each frame; 0 means MaxSnaplen
-	// If Device is set, the capture has the frames that come from this device as it delivered them, and the frames for
-	// it as it gets them, including those that picot generates.
-	//
-	// Otherwise it has each frame that the node receives: from a port as the port delivered it, and from an uplink as
-	// its port gets it. It has outer headers only if they were rejected, or if they hold no workload's frame.
-	Device  Device
-	Network table.NetworkID
-	Filter  filter.Set
-}
-
-// Captured is a copy of one frame or whole packet, with its verdict.
-type Captured struct {
-	Time int64 // the time at which the worker received the frame, in Unix nanoseconds
-	// From is the device that received the frame; it is zero if picot generated the frame. To is the device that was
-	// chosen to send the frame, even if sending then failed or its policies denied it; it is zero if none was chosen.
-	From, To Device
-	Network  table.NetworkID
-	Verdict  walk.Verdict    // Answered for a frame that picot generated
-	Reason   walk.DropReason // set if the verdict is Dropped or Consumed
-	Reply    bool            // true if an ICMP error was sent to the frame's sender
-	SID      packet.IP       // the destination node's SID, if the walk's verdict was Remote
-	Len      int             // the length of the frame in bytes
-	Data     []byte          // the first bytes of the frame
-
-	// For a packet of several segments, Segments is their number, and SegmentLen is the length of the first one's frame.
-	// The packet counts as dropped if any segment was; Delivered is then the number of the others.
-	Segments, SegmentLen, Delivered int
-}
-
-// Capture is a running packet capture. It does not see the packets that the workers drop before the walk: frames longer
-// than walk.MaxLen, packets with invalid offloads, and UDP packets that hold no authentic SRv6 packet. Only one goroutine
-// may call Drain and Missed.
-type Capture struct {
-	options   CaptureOptions
-	headers   filter.Headers
-	verdicts  [walk.NumVerdicts]bool
-	reasons   [walk.NumReasons]bool
-	began     int64 // the Unix time in nanoseconds at which the engine's clock started
-	token     token
-	records   []record
-	data      []byte // one block for each record
-	blockSize int
-	workers   []*workerCapture
-	// uplinks is the index of the first uplink in the arrays that have one element per device. The workload
-	// ports come before the uplinks.
-	uplinks int
-	taken   []capSlot // scratch space in which Drain sorts the captured frames by time
-	joined  []byte    // scratch space in which Drain joins the blocks of a long frame
-	failed  atomic.Pointer[CapturePanic]
-}
-
-// CapturePanic is a panic that a worker had while it recorded a frame.
-type CapturePanic struct {
-	Value any
-	Stack []byte
-}
-
-// Panic returns nil while the workers record frames. After a panic they only forward them, and the caller should end
-// the capture. Any goroutine may call it.
-func (c *Capture) Panic() *CapturePanic { return c.failed.Load() }
-
-// capSlot is the number of a capture record, starting at 1. Zero means no record.
-type capSlot = uint32
-
-func (c *Capture) record(slot capSlot) *record { return &c.records[slot-1] }
-
-func (c *Capture) block(slot capSlot) []byte {
-	return c.data[int(slot-1)*c.blockSize:][:c.blockSize]
-}
-
-// bytesOf returns the bytes in a chain of records. If the chain has several, it joins them in scratch.
-func (c *Capture) bytesOf(slot capSlot, scratch []byte) []byte {
-	r := c.record(slot)
-	if r.next == 0 {
-		return c.block(slot)[:r.kept]
-	}
-	b := scratch[:r.kept]
-	for at := 0; slot != 0; slot = c.record(slot).next {
-		at += copy(b[at:], c.block(slot))
-	}
-	return b
+// runningCapture is the engine's state for packet captures.
+type runningCapture struct {
+	*ledger.Capture                 // nil while there is none
+	number          uint32          // that of the latest capture
+	outside         ledger.Counters // the datagrams that no worker had seen when it began
 }
 
 // StartCapture starts a capture in all workers at the same moment. The caller must end it with EndCapture.
-func (e *Engine) StartCapture(o CaptureOptions) (*Capture, error) {
-	if e.capture != nil {
+func (e *Engine) StartCapture(o ledger.CaptureOptions) (*ledger.Capture, error) {
+	if e.capture.Capture != nil {
 		return nil, ErrCapturing
 	}
-	if o.Snaplen == 0 {
-		o.Snaplen = MaxSnaplen
-	}
-	if o.Snaplen < 1 || o.Snaplen > MaxSnaplen {
-		return nil, fmt.Errorf("invalid snaplen %d: want 1..%d", o.Snaplen, MaxSnaplen)
-	}
-	e.captures = e.captures%maxTokens + 1
-	c := &Capture{options: o, token: e.captures << tokenShift, uplinks: e.firstUplinkRow(), began: time.Now().UnixNano() - e.clock()}
-	if err := c.compileFilter(); err != nil {
-		return nil, err
-	}
-	if err := e.checkLimit(min(len(e.workers)*captureMemory, totalCaptureMemory) + e.config.memoryReserve()/2); err != nil {
+	if err := e.checkLimit(ledger.CaptureMemory(len(e.workers)) + e.config.memoryReserve()/2); err != nil {
 		return nil, fmt.Errorf("%w for a capture: raise the limit", err)
 	}
-	c.makeRecords(e)
-	e.paused(func() {
-		for i, w := range e.workers {
-			w.capture = c.workers[i]
-		}
-	})
-	e.capture = c
+	var ledgers []*ledger.Ledger
+	for _, w := range e.workers {
+		ledgers = append(ledgers, &w.ledger)
+	}
+	c, err := ledger.NewCapture(o, e.capture.number+1, ledgers)
+	if err != nil {
+		return nil, err
+	}
+	e.capture = runningCapture{c, e.capture.number + 1, e.outsideCounters()}
+	e.attachCapture(c)
 	return c, nil
 }
 
-// compileFilter converts the filters into the form that the workers read.
-func (c *Capture) compileFilter() (err error) {
-	set := &c.options.Filter
-	for v := range walk.NumVerdicts {
-		c.verdicts[v] = set.WantsVerdict(flowlog.VerdictName(v))
-	}
-	for r := range walk.NumReasons {
-		c.reasons[r] = set.WantsReason(r.String())
-	}
-	c.headers, err = set.Headers()
-	return errors.Join(err, flowlog.CheckReasons(set))
-}
-
-// recordsEach returns how many records each worker gets, as a power of two.
-func recordsEach(workers, blockSize int) int {
-	memory := min(captureMemory, totalCaptureMemory/workers) - 2*maxCaptured
-	record := blockSize + recordSize + slotsSize*workers
-	each := 1
-	for each < maxRecords && 2*each*record <= memory {
-		each *= 2
-	}
-	return each
-}
-
-// makeRecords allocates all memory for a capture and touches every page, so that the workers never wait for a
-// page fault.
-//
-// A capture takes at most 72 MiB, in blocks of at most 2 KiB, so that it can hold many short frames or fewer long
-// packets.
-func (c *Capture) makeRecords(e *Engine) {
-	c.blockSize = min(max(c.options.Snaplen, minBlock), maxBlock)
-	each := recordsEach(len(e.workers), c.blockSize)
-	c.data = make([]byte, each*len(e.workers)*c.blockSize)
-	for i := 0; i < len(c.data); i += smallestPage {
-		c.data[i] = 1
-	}
-	c.records = make([]record, each*len(e.workers))
-	c.taken = make([]capSlot, 0, len(c.records))
-	c.joined = make([]byte, maxCaptured)
-	for i := range c.records {
-		c.records[i].owner = int32(i / each)
-	}
-	for id := range e.workers {
-		const maxHead, maxPieces = 1024, 256
-		w := &workerCapture{
-			capture: c, id: int32(id), free: make([]capSlot, each), missed: make([]atomic.Uint64, len(e.workers[id].rows)),
-			whole: receivedPacket{head: make([]byte, 0, maxHead)}, scratch: make([]byte, maxCaptured), pieces: make([][]byte, 0, maxPieces),
-		}
-		for i := range w.free {
-			w.free[i] = capSlot(id*each + i + 1)
-		}
-		w.returned = spsc.New[capSlot](each)
-		// A capture record reaches Capture.Drain through the ring of the worker that sends the frame. Any
-		// worker may have received that frame, so each ring must have room for the records of all workers.
-		w.finished = spsc.New[capSlot](len(c.records))
-		c.workers = append(c.workers, w)
-	}
-}
-
-// EndCapture stops a capture in all workers at the same moment. Drain still returns the frames that were
+// EndCapture stops a capture in all workers at the same moment. Its method Drain still returns the frames that were
 // captured until then.
-func (e *Engine) EndCapture(c *Capture) {
-	if e.capture != c {
+func (e *Engine) EndCapture(c *ledger.Capture) {
+	if e.capture.Capture != c {
 		return
 	}
+	e.attachCapture(nil)
+	e.capture.Capture = nil
+	for reason, datagrams := range e.newOutsideDrops(&e.capture.outside) {
+		c.Unseen(ledger.UplinkDevice(e.UDPUplink()), 0, reason, datagrams)
+	}
+}
+
+func (e *Engine) attachCapture(c *ledger.Capture) {
 	e.paused(func() {
 		for _, w := range e.workers {
-			w.capture = nil
+			w.ledger.Attach(c)
 		}
 	})
-	e.capture = nil
-}
-
-// Drain calls f for each frame captured since the last call, in order of time, and returns the number of
-// frames. f must not keep the record or its data.
-func (c *Capture) Drain(f func(*Captured)) (frames int) {
-	c.taken = c.taken[:0]
-	for _, w := range c.workers {
-		n := len(c.taken)
-		c.taken = c.taken[:n+w.finished.PopBatch(c.taken[n:cap(c.taken)])]
-	}
-	slices.SortStableFunc(c.taken, func(a, b capSlot) int {
-		return cmp.Compare(c.records[a-1].Time, c.records[b-1].Time)
-	})
-	for _, slot := range c.taken {
-		r := c.record(slot)
-		if !r.hidden {
-			b := c.bytesOf(slot, c.joined)
-			b = b[min(int(r.outer), len(b)):]
-			r.Data = b[:min(len(b), r.limit(c.options.Snaplen))]
-			frames += r.show(c.options.Snaplen, f)
-		}
-		returned := c.workers[r.owner].returned
-		for ; slot != 0; slot = c.record(slot).next {
-			returned.Stage(slot)
-		}
-		returned.Publish()
-	}
-	return frames
-}
-
-// Missed reports how many matching frames the capture lost because its buffers were full. It calls f once for
-// each ingress device that lost frames. index is the uplink's number or the port's index.
-func (c *Capture) Missed(f func(uplink bool, index int, frames uint64)) {
-	for row := range c.workers[0].missed {
-		n := uint64(0)
-		for _, w := range c.workers {
-			n += w.missed[row].Load()
-		}
-		switch {
-		case n == 0:
-		case row >= c.uplinks:
-			f(true, row-c.uplinks, n)
-		default:
-			f(false, row, n)
-		}
-	}
-}
-
-func (c *Capture) ofAllDevices() bool { return c.options.Device == Device{} }
-
-// seesReceived reports whether the capture can show frames as this device delivered them. network is that of a port.
-func (c *Capture) seesReceived(from Device, network table.NetworkID) bool {
-	_, isUplink := from.Uplink()
-	return (c.ofAllDevices() || c.options.Device == from) && (isUplink || c.wantsNetwork(network))
-}
-
-// seesSent reports whether the capture shows the frames between two devices as their target gets them.
-func (c *Capture) seesSent(from, to Device) bool {
-	if !c.ofAllDevices() {
-		return c.options.Device == to
-	}
-	_, fromUplink := from.Uplink()
-	return fromUplink && to.Port != 0
-}
-
-func (c *Capture) wantsNetwork(id table.NetworkID) bool {
-	return c.options.Network == 0 || c.options.Network == id
-}
-
-func (c *Capture) wantsVerdict(frame *Captured) bool {
-	return c.verdicts[frame.Verdict] && c.reasons[frame.Reason]
 }

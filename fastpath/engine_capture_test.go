@@ -6,12 +6,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"reflect"
 	"sync"
 	"testing"
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -22,21 +22,24 @@ import (
 
 // seen is a captured frame with a copy of its bytes.
 type seen struct {
-	Captured
+	ledger.Captured
 	data []byte
 }
 
 // drained reads from a capture until it has the wanted number of frames, and returns them.
-func drained(t *testing.T, c *Capture, want int) (all []seen) {
+func drained(t *testing.T, c *ledger.Capture, want int) (all []seen) {
 	t.Helper()
 	testkit.Until(t, fmt.Sprint(want, " captured frames"), func() bool {
-		c.Drain(func(r *Captured) { all = append(all, seen{*r, bytes.Clone(r.Data)}) })
+		c.Drain(func(r *ledger.Captured) { all = append(all, seen{*r, bytes.Clone(r.Data)}) })
 		return len(all) >= want
 	})
 	return all
 }
 
-func missedOf(c *Capture) (n uint64) {
+// recordsEach is the number of records that a capture with the default snaplen has for each of a few workers.
+const recordsEach = 4096
+
+func missedOf(c *ledger.Capture) (n uint64) {
 	c.Missed(func(_ bool, _ int, frames uint64) { n += frames })
 	return n
 }
@@ -50,21 +53,21 @@ func TestCaptureShowsFramesAsTheyCame(t *testing.T) {
 		for _, f := range Families {
 			t.Run(fmt.Sprint(f.Name, " ", workers), func(t *testing.T) {
 				r := newRig(t, Config{Workers: workers, Uplinks: 1}).withQueues(2)
-				c, err := r.StartCapture(CaptureOptions{})
+				c, err := r.StartCapture(ledger.CaptureOptions{})
 				r.Must(err)
 				defer r.EndCapture(c)
-				a, up := PortDevice(r.PortA), UplinkDevice(0)
+				a, up := ledger.PortDevice(r.PortA), ledger.UplinkDevice(0)
 				inner := UDPFrame(MACA, MACD, f.A.Is6(), 5, 30)
 				back := Outer(t, inner, nil, uint32(Red), 7)
 				for _, x := range []struct {
 					frame []byte
-					want  Captured
+					want  ledger.Captured
 				}{
-					{UDPTo(t, MACB, f.B, 9), Captured{From: a, To: PortDevice(r.PortB), Network: Red, Verdict: walk.Local}},
-					{UDPTo(t, MACD, f.D, 9), Captured{From: a, To: up, Network: Red, Verdict: walk.Remote}},
-					{asks[f.Name], Captured{From: a, To: a, Network: Red, Verdict: walk.Answered}},
-					{UDPTo(t, MACUnknown, f.D, 9), Captured{From: a, Network: Red, Reason: walk.ReasonUnknownUnicast}},
-					{back, Captured{From: up, To: a, Network: Red, Verdict: walk.Local}},
+					{UDPTo(t, MACB, f.B, 9), ledger.Captured{From: a, To: ledger.PortDevice(r.PortB), Network: Red, Verdict: walk.Local}},
+					{UDPTo(t, MACD, f.D, 9), ledger.Captured{From: a, To: up, Network: Red, Verdict: walk.Remote}},
+					{asks[f.Name], ledger.Captured{From: a, To: a, Network: Red, Verdict: walk.Answered}},
+					{UDPTo(t, MACUnknown, f.D, 9), ledger.Captured{From: a, Network: Red, Reason: walk.ReasonUnknownUnicast}},
+					{back, ledger.Captured{From: up, To: a, Network: Red, Verdict: walk.Local}},
 				} {
 					k := r.kernels[r.PortA]
 					if x.want.From == up {
@@ -106,14 +109,14 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		t.Run(fmt.Sprint(workers), func(t *testing.T) {
 			r := newRig(t, Config{Workers: workers, Uplinks: 1})
-			c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
+			c, err := r.StartCapture(ledger.CaptureOptions{Snaplen: 64})
 			r.Must(err)
 			defer r.EndCapture(c)
 			var reading sync.WaitGroup
-			var got Counters
+			var got ledger.Counters
 			stop := make(chan struct{})
 			read := func() int {
-				return c.Drain(func(r *Captured) {
+				return c.Drain(func(r *ledger.Captured) {
 					got.RX++
 					got.Verdicts[r.Verdict]++
 					if r.Reason != walk.ReasonNone {
@@ -173,55 +176,33 @@ func TestCaptureCountsAsTheCountersDo(t *testing.T) {
 	}
 }
 
-// A capture stays within its memory limit for any number of workers and any snaplen. A capture with usual settings
-// gets the maximum number of records.
-func TestCaptureMemoryIsBounded(t *testing.T) {
-	slot := int(reflect.TypeFor[capSlot]().Size())
-	size := int(reflect.TypeFor[record]().Size())
-	for _, x := range []struct{ workers, snaplen, each int }{
-		{1, 128, maxRecords}, {8, 128, maxRecords}, {1, MaxSnaplen, 4096}, {8, MaxSnaplen, 2048}, {16, MaxSnaplen, 1024},
-		{64, MaxSnaplen, 256}, {64, 64, 1024}, {33, 1, 2048},
-	} {
-		e := &Engine{}
-		for range x.workers {
-			e.workers = append(e.workers, &worker{rows: make([]row, 1)})
-		}
-		c := &Capture{options: CaptureOptions{Snaplen: x.snaplen}}
-		c.makeRecords(e)
-		total := (cap(c.taken) + len(c.records)) * slot
-		total += cap(c.data) + len(c.records)*size + cap(c.joined)
-		for _, w := range c.workers {
-			total += (w.returned.Cap()+w.finished.Cap())*slot + cap(w.scratch)
-		}
-		if each := len(c.records) / x.workers; each != x.each || total > totalCaptureMemory || total > x.workers*captureMemory {
-			t.Errorf("%d workers, %d bytes: %d records each, want %d; %d bytes", x.workers, x.snaplen, each, x.each, total)
-		}
-	}
-}
-
 // If a capture's filter excludes a frame, the capture neither shows the frame nor counts it as missed.
 func TestCaptureFilters(t *testing.T) {
 	for name, x := range map[string]struct {
-		options func(*rig) CaptureOptions
+		options func(*rig) ledger.CaptureOptions
 		want    int // how many of the frames that are sent below pass the filter
 	}{
-		"all":     {func(*rig) CaptureOptions { return CaptureOptions{} }, 6},
-		"port":    {func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB)} }, 2}, // one frame from port B, and one to it
-		"uplink":  {func(r *rig) CaptureOptions { return CaptureOptions{Device: UplinkDevice(0)} }, 2},
-		"network": {func(r *rig) CaptureOptions { return CaptureOptions{Network: Blue} }, 1},
-		"dropped": {func(r *rig) CaptureOptions { return CaptureOptions{Filter: filter.Set{Dropped: true}} }, 3},
-		"reason": {func(r *rig) CaptureOptions {
-			return CaptureOptions{Filter: filter.Set{Reasons: []string{walk.ReasonGroupOther.String(), "runt"}}}
+		"all":     {func(*rig) ledger.CaptureOptions { return ledger.CaptureOptions{} }, 6},
+		"port":    {func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Device: ledger.PortDevice(r.PortB)} }, 2}, // one frame from port B, and one to it
+		"uplink":  {func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Device: ledger.UplinkDevice(0)} }, 2},
+		"network": {func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Network: Blue} }, 1},
+		"dropped": {func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Filter: filter.Set{Dropped: true}} }, 3},
+		"reason": {func(r *rig) ledger.CaptureOptions {
+			return ledger.CaptureOptions{Filter: filter.Set{Reasons: []string{walk.ReasonGroupOther.String(), "runt"}}}
 		}, 1},
-		"port, reason": {func(r *rig) CaptureOptions {
-			return CaptureOptions{Device: PortDevice(r.PortB), Filter: filter.Set{Dropped: true}}
+		"port, reason": {func(r *rig) ledger.CaptureOptions {
+			return ledger.CaptureOptions{Device: ledger.PortDevice(r.PortB), Filter: filter.Set{Dropped: true}}
 		}, 1},
-		"verdict":   {func(*rig) CaptureOptions { return CaptureOptions{Filter: filter.Set{Verdicts: []string{"forwarded"}}} }, 3},
-		"inner MAC": {func(*rig) CaptureOptions { return CaptureOptions{Snaplen: 1, Filter: filter.Set{MAC: MACD.String()}} }, 2},
-		"uplink, inner MAC": {func(*rig) CaptureOptions {
-			return CaptureOptions{Device: UplinkDevice(0), Filter: filter.Set{MAC: MACD.String(), Protocol: "udp"}}
+		"verdict": {func(*rig) ledger.CaptureOptions {
+			return ledger.CaptureOptions{Filter: filter.Set{Verdicts: []string{"forwarded"}}}
+		}, 3},
+		"inner MAC": {func(*rig) ledger.CaptureOptions {
+			return ledger.CaptureOptions{Snaplen: 1, Filter: filter.Set{MAC: MACD.String()}}
 		}, 2},
-		"protocol": {func(*rig) CaptureOptions { return CaptureOptions{Filter: filter.Set{Protocol: "tcp"}} }, 0},
+		"uplink, inner MAC": {func(*rig) ledger.CaptureOptions {
+			return ledger.CaptureOptions{Device: ledger.UplinkDevice(0), Filter: filter.Set{MAC: MACD.String(), Protocol: "udp"}}
+		}, 2},
+		"protocol": {func(*rig) ledger.CaptureOptions { return ledger.CaptureOptions{Filter: filter.Set{Protocol: "tcp"}} }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 2, Uplinks: 1})
@@ -239,11 +220,11 @@ func TestCaptureFilters(t *testing.T) {
 			for _, id := range []table.PortID{r.PortA, r.PortB, r.PortC} {
 				testkit.Until(t, "accounted", func() bool {
 					k := r.Counters(id.Index())
-					return k.RX > 0 && k.Unaccounted() == 0
+					return k.RX > 0 && unaccounted(k) == 0
 				})
 			}
 			r.Audit() // waits until each worker has finished its round and passed on its capture records
-			c.Drain(func(r *Captured) { all = append(all, seen{Captured: *r}) })
+			c.Drain(func(r *ledger.Captured) { all = append(all, seen{Captured: *r}) })
 			if len(all) != x.want || missedOf(c) != 0 {
 				t.Errorf("%d frames, %d missed, want %d: %+v", len(all), missedOf(c), x.want, all)
 			}
@@ -254,9 +235,9 @@ func TestCaptureFilters(t *testing.T) {
 // Forwarding never waits for the reader of a capture. If no capture record is free, the frame is counted as missed.
 func TestCaptureNobodyReads(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, Uplinks: 1})
-	c, err := r.StartCapture(CaptureOptions{Filter: filter.Set{Dropped: true}})
+	c, err := r.StartCapture(ledger.CaptureOptions{Filter: filter.Set{Dropped: true}})
 	r.Must(err)
-	records, n := len(c.records), uint64(0)
+	records, n := recordsEach, uint64(0)
 	for range records + 50 {
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9)) // the filter excludes this frame, so it does not count as missed
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACUnknown, IPB, 9))
@@ -267,7 +248,7 @@ func TestCaptureNobodyReads(t *testing.T) {
 	}
 	r.EndCapture(c)
 	// A frame that the filter excludes still occupies a record until the end of its batch.
-	got, missed := c.Drain(func(*Captured) {}), int(missedOf(c))
+	got, missed := c.Drain(func(*ledger.Captured) {}), int(missedOf(c))
 	if got+missed != records+50 || got > records || got <= records-batch {
 		t.Errorf("%d shown, %d missed: want %d together, and %d records used", got, missed, records+50, records)
 	}
@@ -277,11 +258,11 @@ func TestCaptureNobodyReads(t *testing.T) {
 // frames.
 func TestCaptureOneAtATime(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, Uplinks: 1})
-	r.captures = maxTokens - 10 // start near the limit, so that the captures' sequence number wraps around during the test
+	r.capture.number = 245 // a token has room for 255 numbers, so they wrap around during the test
 	for round := range 20 {
-		c, err := r.StartCapture(CaptureOptions{Snaplen: 64})
+		c, err := r.StartCapture(ledger.CaptureOptions{Snaplen: 64})
 		r.Must(err)
-		if _, err := r.StartCapture(CaptureOptions{}); !errors.Is(err, ErrCapturing) {
+		if _, err := r.StartCapture(ledger.CaptureOptions{}); !errors.Is(err, ErrCapturing) {
 			t.Fatalf("start a second capture: got %v, want ErrCapturing", err)
 		}
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
@@ -290,13 +271,14 @@ func TestCaptureOneAtATime(t *testing.T) {
 		}
 		r.EndCapture(c)
 		r.EndCapture(c) // a second call has no effect
-		for _, w := range r.workers {
-			if w.capture != nil {
-				t.Fatal("a worker still captures after EndCapture")
-			}
+		c.Drain(func(*ledger.Captured) {})
+		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
+		r.accounted(r.PortA, uint64(2*round+2))
+		if c.Drain(func(*ledger.Captured) {}) != 0 {
+			t.Fatal("a worker still captures after EndCapture")
 		}
 	}
-	if _, err := r.StartCapture(CaptureOptions{Snaplen: MaxSnaplen + 1}); err == nil {
-		t.Error("StartCapture accepted a snaplen above MaxSnaplen")
+	if _, err := r.StartCapture(ledger.CaptureOptions{Snaplen: ledger.MaxSnaplen + 1}); err == nil {
+		t.Error("StartCapture accepted a snaplen above ledger.MaxSnaplen")
 	}
 }

@@ -4,12 +4,16 @@ package fastpath
 
 import (
 	"sync"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/flowlog"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/udp"
+	"picot.dev/picot/fastpath/walk"
 )
 
 // This file handles the datagrams of the UDP transport that no worker sees. The kernel drops forged ones. A
@@ -20,13 +24,14 @@ type outsideWorkers struct {
 	// These fields belong to the goroutine while it runs.
 	receiver *udp.Receiver
 	messages *outbox.Box[esp.Message]
+	flows    *flowlog.Log
 
 	stopfd  int           // an eventfd that ends the goroutine
 	stopped chan struct{} // the goroutine closes it; nil while there is no goroutine
 
 	// mu guards row, and the changes of Engine.udp against the readers of counters.
 	mu  sync.Mutex
-	row row // counts the handshake messages, and what the filter dropped at ports that are now closed
+	row ledger.Row // counts the handshake messages, and what the filter dropped at ports that are now closed
 }
 
 // startHandshakes starts the goroutine for the open ports. Only the process that forwards may run it.
@@ -44,11 +49,18 @@ func (e *Engine) startHandshakes() {
 	}
 	stopped := make(chan struct{})
 	o.stopped = stopped
+	logged := e.outsideCounters()
 	go func() {
 		defer close(stopped)
+		defer e.logOutsideDrops(&logged)
 		var opener esp.Receiver
-		for fds[0].Revents == 0 {
-			_, _ = unix.Poll(fds, -1) // after a signal, the loop polls again
+		for loggedAt := time.Now(); fds[0].Revents == 0; {
+			// The kernel reports no datagram that it drops, so only its counters tell about them.
+			if time.Since(loggedAt) >= flowlog.Period {
+				e.logOutsideDrops(&logged)
+				loggedAt = time.Now()
+			}
+			_, _ = unix.Poll(fds, int(flowlog.Period.Milliseconds())) // after a signal, the loop polls again
 			for _, socket := range fds[1:] {
 				e.readHandshakes(&opener, int(socket.Fd))
 			}
@@ -76,30 +88,52 @@ func (e *Engine) readHandshakes(opener *esp.Receiver, fd int) {
 	for datagram, _, ok := o.receiver.Next(); ok; datagram, _, ok = o.receiver.Next() {
 		reason := endDatagram(opener.Unwrap(keys, datagram, e.clock()), &opener.Message, o.messages)
 		o.mu.Lock()
-		o.row.add(cellRXBytes, uint64(len(datagram)))
-		o.row.addEnded(reason, 1)
+		o.row.Add(ledger.RXBytes, uint64(len(datagram)))
+		o.row.AddEnded(reason, 1)
 		o.mu.Unlock()
 	}
 }
 
 // countRefused adds the datagrams that the kernel has dropped at the sockets s to the counters r.
-func countRefused(r *row, s *udp.Sockets) {
+func countRefused(r *ledger.Row, s *udp.Sockets) {
 	refused, _ := s.Refused() // reading an open map cannot fail
 	for verdict, n := range refused {
-		r.addEnded(datagramReason(verdict), n)
+		r.AddEnded(datagramReason(verdict), n)
 	}
 }
 
-// addOutsideCounters adds the datagrams that no worker has seen to c. Any goroutine may call it.
-func (e *Engine) addOutsideCounters(c *Counters) {
+// outsideCounters counts the datagrams that no worker has seen. Any goroutine may call it.
+func (e *Engine) outsideCounters() (c ledger.Counters) {
 	e.outside.mu.Lock()
 	defer e.outside.mu.Unlock()
-	e.outside.row.addTo(c)
-	var refused row
+	e.outside.row.AddTo(&c)
+	var refused ledger.Row
 	for _, s := range e.udp {
 		countRefused(&refused, s)
 	}
-	refused.addTo(c)
+	refused.AddTo(&c)
+	return c
+}
+
+// newOutsideDrops returns how many of those datagrams were dropped for each reason since the counters "last", and updates these.
+func (e *Engine) newOutsideDrops(last *ledger.Counters) map[walk.DropReason]uint64 {
+	now, drops := e.outsideCounters(), map[walk.DropReason]uint64{}
+	for reason := range walk.NumReasons {
+		if now.Drops[reason] > last.Drops[reason] && reason.Verdict() == walk.Dropped {
+			drops[reason] = now.Drops[reason] - last.Drops[reason]
+		}
+	}
+	*last = now
+	return drops
+}
+
+// logOutsideDrops reports the result of newOutsideDrops as flows without addresses.
+func (e *Engine) logOutsideDrops(last *ledger.Counters) {
+	flows, now := e.outside.flows, e.clock()
+	for reason, datagrams := range e.newOutsideDrops(last) {
+		flows.Add(&flowlog.Key{Sender: flowlog.Sender{Uplink: uint8(e.UDPUplink())}, Reason: reason}, int(datagrams), now)
+	}
+	flows.Flush(now)
 }
 
 // maxMessages is the number of handshake messages that may wait for the agent. After a start, all nodes answer at once.

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/fifo"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
@@ -122,7 +123,7 @@ func TestPortsShareShardsBeforeTheLimitRefusesOne(t *testing.T) {
 		}
 		return nil
 	})
-	if _, err := e.StartCapture(CaptureOptions{}); !errors.Is(err, refusal) {
+	if _, err := e.StartCapture(ledger.CaptureOptions{}); !errors.Is(err, refusal) {
 		t.Errorf("start a capture at the memory limit: got %v, want the limit's error", err)
 	}
 	limit = e.config.memoryReserve() + 3*shardBytes - 1

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
@@ -196,9 +197,9 @@ func (k *sock) prepare(w *worker) {
 
 // allocate allocates k's buffers and connects k to the counters of worker w.
 func (k *sock) allocate(w *worker) {
-	k.row = &w.rows[k.port]
+	k.row = w.ledger.Row(k.port)
 	k.staged = make([]xsk.Desc, 0, maxStaged+walk.MaxLen/xsk.MaxFrame+1)
-	k.cells = make([]rowCell, 0, cap(k.staged))
+	k.entries = make([]ledger.Entry, 0, cap(k.staged))
 }
 
 // resetRows resets a port's counters when its first socket is added, because the port's index may have
@@ -213,9 +214,7 @@ func (e *Engine) resetRows(k *sock) {
 	for _, w := range e.workers {
 		e.runOn(w, func() {
 			w.disownQueued(k.port)
-			for i := range w.rows[k.port] {
-				w.rows[k.port][i].Store(0)
-			}
+			w.ledger.Row(k.port).Reset()
 		})
 	}
 }

@@ -51,7 +51,7 @@ func TestPlugAndUnplugUnderTraffic(t *testing.T) {
 		r.kernels[r.PortA].Deliver(frame)
 		r.plug(r.PortB)
 	}
-	testkit.Until(t, "accounted", func() bool { return r.Counters(r.PortA.Index()).Unaccounted() == 0 })
+	testkit.Until(t, "accounted", func() bool { return unaccounted(r.Counters(r.PortA.Index())) == 0 })
 }
 
 // A worker adds up the unsent frames of a shard's sockets, but another goroutine closes a removed socket. The race

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath/flowlog"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -75,18 +76,19 @@ func (e *Engine) WatchAllFlows() (stop func()) {
 }
 
 // Counters returns a workload port's counters, summed over all workers. Any goroutine may call it.
-func (e *Engine) Counters(port int) Counters { return e.counters(port) }
+func (e *Engine) Counters(port int) ledger.Counters { return e.counters(port) }
 
 // UplinkCounters returns an uplink's counters, summed over all workers. Any goroutine may call it.
-func (e *Engine) UplinkCounters(uplink int) Counters { return e.counters(e.firstUplinkRow() + uplink) }
+func (e *Engine) UplinkCounters(uplink int) ledger.Counters {
+	return e.counters(e.firstUplinkRow() + uplink)
+}
 
-func (e *Engine) counters(row int) Counters {
-	var c Counters
-	for _, w := range e.workers {
-		w.rows[row].addTo(&c)
-	}
+func (e *Engine) counters(row int) (c ledger.Counters) {
 	if row == e.firstUplinkRow()+e.UDPUplink() {
-		e.addOutsideCounters(&c)
+		c = e.outsideCounters()
+	}
+	for _, w := range e.workers {
+		w.ledger.Row(row).AddTo(&c)
 	}
 	return c
 }
@@ -105,7 +107,7 @@ type Load struct {
 func (e *Engine) Loads() []Load {
 	all := make([]Load, len(e.workers))
 	for i, w := range e.workers {
-		e.runOn(w, func() { all[i] = Load{Frames: w.tally.received, Busy: w.meter.total, Share: w.meter.share} })
+		e.runOn(w, func() { all[i] = Load{Frames: w.ledger.Frames(), Busy: w.meter.total, Share: w.meter.share} })
 	}
 	return all
 }

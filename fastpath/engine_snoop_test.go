@@ -121,7 +121,7 @@ func TestQuestionsOfTheLastSecondsAreAnswered(t *testing.T) {
 				if again, other := a.Sent(), b.Sent(); len(again)+len(other) != 0 {
 					t.Errorf("got a second answer %x, or an answer on another port %x", again, other)
 				}
-				if c := r.Counters(r.PortA.Index()); c.Unaccounted() != 0 || c.RX != 1 {
+				if c := r.Counters(r.PortA.Index()); unaccounted(c) != 0 || c.RX != 1 {
 					t.Errorf("the counters are %+v, want one frame with a verdict", c)
 				}
 				if n, _ := r.Observations().Counts(); n != 0 {

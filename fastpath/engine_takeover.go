@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/xsk"
 )
@@ -33,7 +34,7 @@ var ErrTakeover = errors.New("takeover refused")
 // Offer describes the engine for a new process and returns the sockets' file descriptors, which the Engine
 // still owns. The result is valid until a socket is added or removed, or SetKeys is called.
 func (e *Engine) Offer() (offer *Offer, fds []int) {
-	offer = &Offer{Config: e.config, Cells: numCells, Counted: counterNames(), SessionsLen: e.keys.Load().StateLen()}
+	offer = &Offer{Config: e.config, Cells: ledger.RowLen, Counted: counterNames(), SessionsLen: e.keys.Load().StateLen()}
 	offer.MaxQueues = slices.Clone(e.maxQueues)
 	for i := range e.inUse {
 		offer.InUse = append(offer.InUse, e.inUse[i].Load())

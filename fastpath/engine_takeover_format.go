@@ -10,6 +10,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
@@ -151,17 +152,17 @@ func (e *Engine) writeState(b []byte, since int64) {
 
 // writeCounters writes the counters of one port, summed over all workers, into b. It returns the rest of b.
 func (e *Engine) writeCounters(b []byte, row int) []byte {
-	for i := range numCells {
+	for i := range ledger.RowLen {
 		sum := uint64(0)
 		for _, w := range e.workers {
-			sum += w.rows[row][i].Load()
+			sum += w.ledger.Row(row)[i].Load()
 		}
 		if row == e.firstUplinkRow()+e.UDPUplink() {
 			sum += e.outside.row[i].Load()
 		}
 		binary.LittleEndian.PutUint64(b[8*i:], sum)
 	}
-	return b[8*numCells:]
+	return b[8*ledger.RowLen:]
 }
 
 // readCounters restores the counters of one port into the first worker only. That is enough, because readers
@@ -169,7 +170,7 @@ func (e *Engine) writeCounters(b []byte, row int) []byte {
 // to call this once per socket.
 func (e *Engine) readCounters(b []byte, row int, cells map[int]int) {
 	for old, cell := range cells {
-		e.workers[0].rows[row][cell].Store(binary.LittleEndian.Uint64(b[8*old:]))
+		e.workers[0].ledger.Row(row)[cell].Store(binary.LittleEndian.Uint64(b[8*old:]))
 	}
 }
 
@@ -178,11 +179,11 @@ func (e *Engine) readCounters(b []byte, row int, cells map[int]int) {
 func inheritedCells(offer *Offer) map[int]int {
 	old := strings.Fields(offer.Counted)
 	own := strings.Fields(counterNames())
-	if offer.Cells != cellDrop+len(old) {
+	if offer.Cells != ledger.FirstDrop+len(old) {
 		return nil
 	}
 	cells := map[int]int{}
-	for i := range cellDrop {
+	for i := range ledger.FirstDrop {
 		cells[i] = i
 	}
 	for i, name := range old {
@@ -190,7 +191,7 @@ func inheritedCells(offer *Offer) map[int]int {
 		if reason < 0 {
 			return nil
 		}
-		cells[cellDrop+i] = cellDrop + reason
+		cells[ledger.FirstDrop+i] = ledger.FirstDrop + reason
 	}
 	return cells
 }

@@ -16,6 +16,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/udp"
 	"picot.dev/picot/fastpath/walk"
@@ -59,9 +60,9 @@ func pageEngine(t *testing.T) (*Engine, *Offer) {
 	return e, h
 }
 
-func pageRows(e *Engine) []*row {
-	rows := e.workers[0].rows
-	return []*row{&rows[1], &rows[2], &rows[e.firstUplinkRow()+e.UDPUplink()]}
+func pageRows(e *Engine) []*ledger.Row {
+	l := &e.workers[0].ledger
+	return []*ledger.Row{l.Row(1), l.Row(2), l.Row(e.firstUplinkRow() + e.UDPUplink())}
 }
 
 // otherReasons returns the drop reasons that have a value only in the first of pageRows.
@@ -85,18 +86,18 @@ func writtenPage(t *testing.T) []byte {
 		k.parts = []xsk.Desc{{Addr: xsk.Addr(5+i)*xsk.ChunkSize + 256, Len: uint32(700 + i), Options: 1}}
 	}
 	for i, r := range pageRows(e) {
-		for cell := range cellDrop {
-			r.add(cell, uint64(1000*(i+1)+cell))
+		for cell := range ledger.FirstDrop {
+			r.Add(cell, uint64(1000*(i+1)+cell))
 		}
-		r.add(cellDrop+int(walk.ReasonTooBig), uint64(77+i))
+		r.Add(ledger.FirstDrop+int(walk.ReasonTooBig), uint64(77+i))
 	}
 	for _, reason := range otherReasons() {
 		// Reasons are matched by name, so the value must not depend on their order.
-		pageRows(e)[0].add(cellDrop+int(reason), uint64(crc32.ChecksumIEEE([]byte(reason.String()))))
+		pageRows(e)[0].Add(ledger.FirstDrop+int(reason), uint64(crc32.ChecksumIEEE([]byte(reason.String()))))
 	}
 	e.workers[1].udp.unpacker.Unpack(aggfrag.Origin{}, []byte{0, 0, 0, 9, 1}, nil)
 	e.keys.Load().SessionTo("b").Seal(nil, 0, 0, nil)
-	h.Cells = numCells
+	h.Cells = ledger.RowLen
 	h.SessionsLen = e.keys.Load().StateLen()
 	n, err := h.StateLen()
 	testkit.Must(t, err)
@@ -135,8 +136,8 @@ func TestSavedStatePage(t *testing.T) {
 			meaning[fmt.Sprint("fragments in worker ", i)] = !w.udp.unpacker.Empty()
 		}
 		for i, r := range pageRows(e) {
-			var c Counters
-			r.addTo(&c)
+			var c ledger.Counters
+			r.AddTo(&c)
 			counted := map[string]any{
 				"rx": c.RX, "rx bytes": c.RXBytes, "tx": c.TX, "tx bytes": c.TXBytes, "busy": c.TXBusy, "merged": c.TXMerged,
 				"errors": c.Errors, "marked": c.Marked, "bogus": c.Bogus, "too big": c.Drops[walk.ReasonTooBig],
@@ -148,7 +149,7 @@ func TestSavedStatePage(t *testing.T) {
 		}
 		drops := map[string]any{}
 		for _, reason := range otherReasons() {
-			drops[reason.String()] = pageRows(e)[0][cellDrop+int(reason)].Load()
+			drops[reason.String()] = pageRows(e)[0][ledger.FirstDrop+int(reason)].Load()
 		}
 		meaning["drops"] = drops
 		return meaning, err
@@ -156,13 +157,13 @@ func TestSavedStatePage(t *testing.T) {
 }
 
 func TestCountersSurviveATakeoverThatAddsReasons(t *testing.T) {
-	cells := inheritedCells(&Offer{Cells: cellDrop + 2, Counted: "none too_big "})
-	if len(cells) != cellDrop+2 || cells[cellTX] != cellTX || cells[cellDrop+1] != cellDrop+int(walk.ReasonTooBig) {
+	cells := inheritedCells(&Offer{Cells: ledger.FirstDrop + 2, Counted: "none too_big "})
+	if len(cells) != ledger.FirstDrop+2 || cells[ledger.TX] != ledger.TX || cells[ledger.FirstDrop+1] != ledger.FirstDrop+int(walk.ReasonTooBig) {
 		t.Errorf("the old counters map to %v", cells)
 	}
 	for name, h := range map[string]*Offer{
-		"an unknown reason":  {Cells: cellDrop + 2, Counted: "none future "},
-		"an unknown counter": {Cells: cellDrop + 3, Counted: "none too_big "},
+		"an unknown reason":  {Cells: ledger.FirstDrop + 2, Counted: "none future "},
+		"an unknown counter": {Cells: ledger.FirstDrop + 3, Counted: "none too_big "},
 	} {
 		if cells := inheritedCells(h); cells != nil {
 			t.Errorf("with %s, the old counters map to %v", name, cells)
@@ -182,7 +183,7 @@ func FuzzState(f *testing.F) {
 			t.Fatal(err)
 		}
 		defer e.Stop()
-		h := &Offer{Config: e.config, Cells: numCells, Counted: counterNames()}
+		h := &Offer{Config: e.config, Cells: ledger.RowLen, Counted: counterNames()}
 		for i := range 2 {
 			s := OfferedSocket{Slot: i, Port: i + 1, Uplink: -1}
 			if !e.validSocket(&s) {

@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -157,10 +158,10 @@ func TestTakeoverCarriesEveryFrameOn(t *testing.T) {
 		// The new engine continues the old engine's counters, and the long frame counts as one more frame. Wait for the
 		// counters, because a worker counts a frame only after sending the frame.
 		want := uint64(2*all + 1)
-		var c Counters
+		var c ledger.Counters
 		testkit.Until(t, "every frame's verdict", func() bool {
 			c = e.Counters(r.PortA.Index())
-			return c.RX >= want && c.Unaccounted() == 0
+			return c.RX >= want && unaccounted(c) == 0
 		})
 		if c.RX != want {
 			t.Errorf("%d workers: %d frames received, want %d", workers, c.RX, want)

@@ -8,11 +8,13 @@ import (
 	"picot.dev/picot/xsk"
 )
 
-// This file gets the verdict of each received frame, and acts on it.
+// This file takes each received frame through three stages, which follow from top to bottom.
 //
-//	process ─ decide (package walk) ─ emit ─┬─ dropped, or passed to the agent ─ free the chunk
-//	                                        ├─ for a socket of this worker ───── worker.stage (tx.go)
-//	                                        └─ for a socket of another worker ── forward_handoff.go
+//	process ─ decide ─ emit ─┬─ dropped, or passed to the agent ─ free the chunk
+//	                         ├─ for a socket of another worker ── forward_handoff.go
+//	                         └─ for a socket of this worker ───── queueOn ─ worker.stage (tx.go)
+//
+// A frame for a group first becomes one copy for each member (forward_multicast.go).
 
 // process decides the verdicts of frames that socket k received, and sends or drops each frame. The caller
 // must have put the frames' receive descriptors into w.sources.
@@ -20,27 +22,22 @@ func (w *worker) process(k *sock, frames []walk.Frame) {
 	if len(frames) == 0 {
 		return
 	}
-	if c := w.capture; c != nil {
-		copied := false
-		c.try(func() { copied = c.copyBatch(w, k, frames) })
-		if copied {
-			w.processCaptured(k, frames)
-			return
-		}
-	}
+	w.ledger.Received(frames)
 	w.decide(k, frames)
 	for i := range frames {
-		if f := &frames[i]; f.Next != walk.Members {
-			w.emit(k, f, w.sources[i])
+		f := &frames[i]
+		w.ledger.Decided(i, f)
+		if f.Next == walk.Members {
+			w.emitGroup(k, i, f)
 		} else {
-			w.emitGroup(k, i, f, nil)
+			w.emit(k, f, w.sources[i])
 		}
+		w.ledger.Done()
 	}
 }
 
-// decide counts frames as received, and passes them to package walk, which sets their verdicts.
+// decide passes frames to package walk, which sets their verdicts.
 func (w *worker) decide(k *sock, frames []walk.Frame) {
-	w.tally.add(cellRX, int32(len(frames)))
 	if k.is(anyUplink) {
 		w.walk.FromUplink(w.snap, k.uplink, frames)
 	} else if p := w.portOf(k); p != nil {
@@ -51,108 +48,129 @@ func (w *worker) decide(k *sock, frames []walk.Frame) {
 		}
 	}
 	w.signalCongestion(k, frames)
-	if w.eng.watchers.Load() != 0 {
-		w.logBatch(frames)
+}
+
+// emit queues a decided frame for its target, or frees its buffer. src is the descriptor with which the frame was
+// received; if the frame is in w.linear instead, src.Options is linearSource.
+func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
+	var reason walk.DropReason
+	switch {
+	case f.Next == walk.Free:
+		w.free(src)
+	case k.shard.Spare() < 0:
+		// A frame's buffer cannot be used for receiving until the kernel has sent the frame. So if too few free
+		// buffers remain to refill the ports' fill rings, drop the frame, which frees its buffer at once.
+		reason = walk.ReasonNoFreeFrame
+	case f.MTU != 0:
+		w.emitFragments(k, f, src)
+	case f.Next == walk.Port:
+		t, to := w.byPort[f.Port], &w.snap.Ports[f.Port]
+		if to.Worker == w.id || w.sendsForAnyWorker(k, t, f.Bytes()) {
+			reason = w.queueOn(t, k, f, src)
+		} else {
+			reason = w.emitHandoff(k, f, src, to.Worker, handoffDesc{to: to.ID})
+		}
+	case f.Next == walk.Back && k.uplink < 0:
+		reason = w.queueOn(w.byPort[k.port], k, f, src)
+	default:
+		uplink := egressUplink(k, f)
+		if sender := w.eng.uplinkSender(uplink, w.id); sender == w.id {
+			reason = w.queueOn(w.uplinkSock(uplink), k, f, src)
+		} else {
+			reason = w.emitHandoff(k, f, src, sender, handoffDesc{remote: true, uplink: uint8(uplink)})
+		}
+	}
+	if reason != walk.ReasonNone {
+		w.lose(f, reason)
+		w.free(src)
 	}
 }
 
-// emit counts one frame, and sends or frees its buffer. src is the descriptor with which the frame was
-// received; if the frame is in w.linear instead, src.Options is linearSource.
-func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
-	cell := cellVerdict + uint16(f.Verdict)
-	if f.Reason != walk.ReasonNone {
-		w.tally.drop(f.Reason)
-		w.logDrop(f, f.Reason)
-		if w.capture != nil && w.recording == 0 && f.Reason == walk.ReasonPolicyIngress {
-			w.captureDrop(f, f.Reason)
-		}
-		cell = cellErrors // the buffer may now hold an ICMP error or a request
-	}
-	if f.Next == walk.Free {
-		if f.ToAgent() {
-			w.tally.add(int(cell), 1)
-		}
-		if src.Options != linearSource {
-			w.chunks.Free(src.Addr)
-		}
-		return
-	}
-	if w.recording != 0 {
-		w.holdRecording() // until the frame is sent or dropped
-	}
-	// A frame's buffer cannot be used for receiving until the kernel has sent the frame. So if too few free
-	// buffers remain to refill the ports' fill rings, drop the frame, which frees its buffer at once.
-	if k.shard.Spare() < 0 {
-		w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
-		return
-	}
-	if f.MTU != 0 {
-		w.emitFragments(k, f, src)
-		return
-	}
-	var t *sock
-	switch f.Next {
-	case walk.Port:
-		t = w.byPort[f.Port]
-		if to := &w.snap.Ports[f.Port]; to.Worker != w.id && !w.sendsForAnyWorker(k, t, f.Bytes()) {
-			w.emitHandoff(k, f, src, to.Worker, handoffDesc{to: to.ID, cell: cell})
-			return
-		}
-	case walk.Uplink, walk.Back:
-		uplink := egressUplink(k, f)
-		if uplink < 0 {
-			t = w.byPort[k.port]
-			break
-		}
-		if sender := w.eng.uplinkSender(uplink, w.id); sender != w.id {
-			w.emitHandoff(k, f, src, sender, handoffDesc{remote: true, uplink: uint8(uplink), cell: cell})
-			return
-		}
-		t = w.uplinkSock(uplink)
-	}
-	if t == nil || (t != k && t.state != SocketUp) {
-		w.dropUnsent(f, src, walk.ReasonNoSocket)
-		return
-	}
-	if t.is(anyXDPPort) && !w.admits(t) {
-		w.dropUnsent(f, src, walk.ReasonReceiverBacklog)
-		return
-	}
-	if t.backlog.Len() > 0 && w.signalQueue(t, f) {
-		w.dropUnsent(f, src, walk.ReasonQueueDelay)
-		return
-	}
-	if t.is(xdpUplink) {
-		w.emitUplink(t, f, src, cell)
-		return
-	}
-	if src.Options == linearSource {
-		w.emitLinear(t, f, src, cell)
-		return
+// queueOn queues a frame from socket k on t, which is a socket of this worker or nil. Otherwise it returns why it cannot,
+// and leaves the buffer to the caller.
+func (w *worker) queueOn(t, k *sock, f *walk.Frame, src xsk.Desc) walk.DropReason {
+	switch {
+	case t == nil || (t != k && t.state != SocketUp):
+		return walk.ReasonNoSocket
+	case t.is(anyXDPPort) && !w.admits(t):
+		return walk.ReasonReceiverBacklog
+	case t.backlog.Len() > 0 && w.signalQueue(t, f):
+		return walk.ReasonQueueDelay
+	case t.is(xdpUplink):
+		return w.queueOnUplink(t, &t.senders[k.port], f, src)
+	case src.Options == linearSource:
+		return w.queueLinear(t, f)
 	}
 	// A workload port's AF_XDP socket can send only from its own shard of the frame memory, so a frame that is in
 	// another shard must be copied.
 	at := src.Addr.Chunk() + xsk.Addr(f.Off)
 	if t.is(anyXDPPort) && !t.shard.Region.Contains(at) {
 		if !w.hasSpare(t.shard, 1) {
-			w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
-			return
+			return walk.ReasonNoFreeFrame
 		}
 		at = w.copyTo(t.shard, at, f.Len)
 		w.chunks.Free(src.Addr)
 	}
-	w.stage(t, at, uint32(f.Len), 0, cell)
+	w.stage(t, at, uint32(f.Len), 0, w.ledger.Queued(f))
+	return walk.ReasonNone
 }
 
-// egressUplink returns the uplink by which a frame leaves that socket k received, or -1 if the frame is for a port.
+// queueOnUplink is queueOn for an uplink's AF_XDP socket, which gets a copy. It charges the chunks to the sender.
+func (w *worker) queueOnUplink(t *sock, sender *pool.Account, f *walk.Frame, src xsk.Desc) walk.DropReason {
+	n := (f.Len + xsk.MaxFrame - 1) / xsk.MaxFrame
+	if !w.admitsToUplink(t, sender, n) && (!w.walk.Continues(f) || !t.hasRoomToComplete(sender, n)) {
+		return walk.ReasonUplinkBacklog
+	}
+	entry := w.ledger.Queued(f)
+	if src.Options != linearSource {
+		at := w.copyTo(t.shard, src.Addr.Chunk()+xsk.Addr(f.Off), f.Len)
+		w.chunks.Free(src.Addr)
+		t.shard.Charge(sender, at)
+		w.stage(t, at, uint32(f.Len), 0, entry)
+		return walk.ReasonNone
+	}
+	for i, part := range w.scatter(t.shard, f) {
+		t.shard.Charge(sender, part.addr)
+		w.stage(t, part.addr, part.len, part.options, entry.Part(i))
+	}
+	return walk.ReasonNone
+}
+
+// queueLinear is queueOn for a frame in w.linear, which it copies into chunks.
+func (w *worker) queueLinear(t *sock, f *walk.Frame) walk.DropReason {
+	parts := w.scatter(t.shard, f)
+	if parts == nil {
+		return walk.ReasonNoFreeFrame
+	}
+	entry := w.ledger.Queued(f)
+	for i := range parts {
+		w.stage(t, parts[i].addr, parts[i].len, parts[i].options, entry.Part(i))
+	}
+	return walk.ReasonNone
+}
+
+// lose ends a frame that the worker cannot queue. If it is the first fragment of a datagram, the rest is dropped too.
+func (w *worker) lose(f *walk.Frame, reason walk.DropReason) {
+	w.ledger.Lost(f, reason)
+	if f.Reason == walk.ReasonNone {
+		f.Drop(reason)
+		w.walk.DropRest(f)
+	}
+}
+
+// free frees the buffer in which a frame was received.
+func (w *worker) free(src xsk.Desc) {
+	if src.Options != linearSource {
+		w.chunks.Free(src.Addr)
+	}
+}
+
+// egressUplink returns the uplink by which a frame leaves that socket k received.
 func egressUplink(k *sock, f *walk.Frame) int {
-	switch f.Next {
-	case walk.Uplink:
-		return int(f.Uplink)
-	case walk.Back:
+	if f.Next == walk.Back {
 		return k.uplink
 	}
-	return -1
+	return int(f.Uplink)
 }
 
 // uplinkSock returns the socket on which this worker sends to an uplink, or nil.
@@ -163,84 +181,26 @@ func (w *worker) uplinkSock(uplink int) *sock {
 	return w.uplinks[uplink]
 }
 
-// dropUnsent drops a frame that the worker cannot send, and frees its buffer. If the frame is an ICMP error
-// about a frame that was already dropped, the original drop reason stays and nothing is counted again.
-func (w *worker) dropUnsent(f *walk.Frame, src xsk.Desc, r walk.DropReason) {
-	if w.recording != 0 {
-		w.releaseRecording(r)
-	} else if w.capture != nil && f.Verdict.Forwards() && f.Next != walk.Members {
-		w.captureDrop(f, r)
-	}
-	if f.Reason == walk.ReasonNone {
-		w.tally.drop(r)
-		w.logDrop(f, r)
-		f.Drop(r)
-		w.walk.DropRest(f)
-	}
-	f.Next = walk.Free
-	if src.Options != linearSource {
-		w.chunks.Free(src.Addr)
-	}
-}
-
-// emitLinear sends a long frame, which the worker has assembled in its contiguous buffer w.linear. It copies
-// the frame into AF_XDP buffers and queues them on socket t. The socket must belong to this worker.
-func (w *worker) emitLinear(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
-	parts := w.scatter(t.shard, f)
-	if parts == nil {
-		w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
-		return
-	}
-	for i := range parts {
-		w.stage(t, parts[i].addr, parts[i].len, parts[i].options, partCell(cell, i))
-	}
-}
-
-// emitUplink queues a copy of a frame on t, an uplink's AF_XDP socket of this worker.
-func (w *worker) emitUplink(t *sock, f *walk.Frame, src xsk.Desc, cell uint16) {
-	sender := &t.senders[w.cur]
-	n := (f.Len + xsk.MaxFrame - 1) / xsk.MaxFrame
-	if !w.admitsToUplink(t, sender, n) && (!w.walk.Continues(f) || !t.hasRoomToComplete(sender, n)) {
-		w.dropUnsent(f, src, walk.ReasonUplinkBacklog)
-		return
-	}
-	if src.Options != linearSource {
-		at := w.copyTo(t.shard, src.Addr.Chunk()+xsk.Addr(f.Off), f.Len)
-		w.chunks.Free(src.Addr)
-		t.shard.Charge(sender, at)
-		w.stage(t, at, uint32(f.Len), 0, cell)
-		return
-	}
-	for i, part := range w.scatter(t.shard, f) {
-		t.shard.Charge(sender, part.addr)
-		w.stage(t, part.addr, part.len, part.options, partCell(cell, i))
-	}
-}
-
 // emitFragments is worker.emit for a frame that the walk has marked to be fragmented. Each fragment counts as a frame
 // that socket k received, both in the counters and in k's share of the worker.
 func (w *worker) emitFragments(k *sock, f *walk.Frame, src xsk.Desc) {
 	n := w.fragmenter.Begin(f)
-	w.tally.add(cellRX, int32(n-1))
-	w.addedFrames += n - 1
-	w.unflushed += n - 1
+	w.addFrames(n - 1)
 	var fragment walk.Frame // inside the loop, it would be allocated
-	for ; n > 0; n-- {
+	var reason walk.DropReason
+	for range n {
 		fragment = w.fragmenter.Next()
-		w.emit(k, &fragment, xsk.Desc{Options: linearSource}) // this copies the fragment
-		if fragment.Verdict == walk.Dropped {
-			// The receiver could not use the remaining fragments.
-			w.tally.dropMany(fragment.Reason, n-1)
-			f.Drop(fragment.Reason)
-			break
+		if reason != walk.ReasonNone {
+			w.ledger.Lost(&fragment, reason) // the receiver could not use it
+			continue
 		}
+		w.emit(k, &fragment, xsk.Desc{Options: linearSource}) // this copies the fragment
+		reason = fragment.Reason
 	}
-	if w.recording != 0 {
-		w.releaseRecording(walk.ReasonNone) // each fragment has its own hold
+	if reason != walk.ReasonNone {
+		f.Drop(reason)
 	}
-	if src.Options != linearSource {
-		w.chunks.Free(src.Addr)
-	}
+	w.free(src)
 }
 
 // hasSpare reports whether the shard sh has n spare buffers. Before it gives up, it sends all queued frames, which

@@ -3,6 +3,7 @@
 package fastpath
 
 import (
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
@@ -16,9 +17,9 @@ import (
 // packet then goes whole to a port that can take it, and is cut otherwise. The counters count segments in both cases.
 //
 // The walk thus needs no second code path, port security sees what would be on a wire, and connection tracking sees the
-// last segment's FIN. A packet that is too big or exceeds a rate limit loses all its segments. A capture records the
-// packet once, with that verdict. The worker cuts a packet that goes to another node, or that the workload has wrapped
-// in a tunnel of its own. The other node joins the segments again (rx_udp_runs.go), and then uses this file too.
+// last segment's FIN. A packet that is too big or exceeds a rate limit loses all its segments. The worker cuts a
+// packet that goes to another node, or that the workload has wrapped in a tunnel of its own. The other node joins the
+// segments again (rx_udp_runs.go), and then uses this file too.
 //
 // Tests: TestWholePacketsAreCutByTheirSegmentSize, TestTooBigIsJudgedByTheSegmentSize,
 // TestHostileVirtioHeadersAreCounted.
@@ -29,31 +30,24 @@ func (w *worker) processWhole(k *sock, outer []byte, p *offload.Packet) {
 	first := walk.Frame{Buf: w.linear, Off: headroom - len(outer), Len: len(outer) + p.Len(0)}
 	first.More = uint16(p.Count() - 1)
 	first.MoreBytes = uint32(p.Bytes() - p.Len(0))
-	putOuter(first.Bytes(), outer)
+	srv6.PutOuter(first.Bytes(), outer)
 	p.CutFirst(first.Bytes()[len(outer):])
 	if !w.hasOneVerdict(k, p, &first) {
 		w.processSegments(k, outer, p)
 		return
 	}
-	c := w.capture
-	if c != nil {
-		c.try(func() { c.copyHeaders(w, k, p, first.Bytes()) })
-	}
 	frames := append(w.frames[:0], first)
-	w.tally.bytes += uint64(p.Bytes() + p.Count()*len(outer))
-	w.decide(k, frames)
-	w.tally.add(cellRX, int32(first.More))
 	f := &frames[0]
-	if c != nil {
-		c.try(func() { w.recording = c.beginWhole(w, p, f, false) })
-		defer w.endWhole(p)
+	w.ledger.ReceivedWhole(p, f)
+	w.decide(k, frames)
+	w.ledger.Decided(0, f)
+	defer w.ledger.Done()
+	if f.Verdict == walk.Answered {
+		for range f.More {
+			w.ledger.Lost(f, walk.ReasonOffload) // the answer is only for the first segment
+		}
 	}
 	if !f.Verdict.Forwards() {
-		reason := f.Reason
-		if f.Verdict == walk.Answered {
-			reason = walk.ReasonOffload
-		}
-		w.tally.dropMany(reason, int(first.More))
 		w.emit(k, f, xsk.Desc{Options: linearSource})
 		return
 	}
@@ -85,19 +79,11 @@ func (w *worker) processSegments(k *sock, outer []byte, p *offload.Packet) {
 	frames := w.frames[:0]
 	for i := range p.Count() {
 		f, src := w.newFrame(k.shard, len(outer)+p.Len(i))
-		putOuter(f.Bytes(), outer)
+		srv6.PutOuter(f.Bytes(), outer)
 		p.Cut(i, f.Bytes()[len(outer):])
 		frames = w.collect(k, frames, f, src)
 	}
 	w.process(k, frames)
-}
-
-// putOuter writes outer headers, if there are any, at the start of a frame, and gives them its length.
-func putOuter(frame, outer []byte) {
-	if len(outer) > 0 {
-		copy(frame, outer)
-		setPayloadLength(frame, len(frame)-srv6.BaseOverhead)
-	}
 }
 
 // emitWhole passes the packet uncut to the port of its first segment, or to its queue. It returns false if the port takes
@@ -133,7 +119,7 @@ func (w *worker) emitWhole(from *sock, p *offload.Packet, first *walk.Frame) boo
 	w.pieces = p.AppendWhole(w.pieces[:0])
 	reason, ok := w.sendWhole(t, w.pieces, p.Count())
 	if ok {
-		w.endWholeAt(t, p, first, reason)
+		w.endWhole(t, w.ledger.Queued(first), p, reason)
 	}
 	return ok
 }
@@ -144,28 +130,15 @@ func isTunnel(frame []byte) bool {
 	return packet.Parse(frame, &outer) && packet.InnerPacket(frame, &outer, &inner) != nil
 }
 
-// endWholeAt captures and counts the current packet, which the port of t has got uncut unless the reason is set.
-func (w *worker) endWholeAt(t *sock, p *offload.Packet, first *walk.Frame, reason walk.DropReason) {
-	if c := w.capture; c != nil && w.recording == 0 {
-		c.try(func() { w.recording = c.beginWhole(w, p, first, true) })
-	}
-	w.countWhole(t, p, reason)
-}
-
-// countWhole counts the segments of a packet from the current ingress device for the port of t.
-func (w *worker) countWhole(t *sock, p *offload.Packet, reason walk.DropReason) {
+// endWhole ends a packet that the port of t has got uncut, unless the reason is set.
+func (w *worker) endWhole(t *sock, entry ledger.Entry, p *offload.Packet, reason walk.DropReason) {
 	if reason != walk.ReasonNone {
-		w.tally.dropMany(reason, p.Count())
-		w.logUnsent(p.Headers(), t.port, reason, p.Count())
+		w.ledger.LostQueued(entry, w.ledger.DeviceAt(t.port), w.ledger.Whole(p), reason)
 		return
 	}
-	n := uint64(p.Count())
-	w.tally.add(cellVerdict+int(walk.Local), int32(n))
-	t.sent += n
+	w.ledger.SentWhole(entry, t.port, p)
+	t.sent += uint64(p.Count())
 	w.noteSent(t, p.Count())
-	t.row.add(cellTX, n)
-	t.row.add(cellTXMerged, n-1)
-	t.row.add(cellTXBytes, uint64(p.Bytes()))
 }
 
 // emitSegments cuts the packet, and sends each segment like its first, which the walk has decided.
@@ -176,12 +149,12 @@ func (w *worker) emitSegments(k *sock, p *offload.Packet, first *walk.Frame) {
 	marks := w.marksSegments(p, first)
 	for i := range p.Count() {
 		segment, src := w.cut(k, p, i)
-		first.Buf = segment.Buf // so that worker.indexOf finds the sender of a segment that is dropped
 		f := *first
+		f.Buf = segment.Buf
 		f.Len = len(outer) + segment.Len
 		f.More = 0
 		f.MoreBytes = 0
-		putOuter(f.Bytes(), outer)
+		srv6.PutOuter(f.Bytes(), outer)
 		if marks {
 			srv6.MarkSegment(f.Bytes()[packet.EthernetLen:], i, p.Count())
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath/flowlog"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
@@ -25,36 +26,34 @@ type handoffDesc struct {
 	to      table.PortID
 	uplink  uint8
 	remote  bool
-	listed  uint8 // if it is not 0, the frame is for that many ports instead of "to"; see forward_multicast.go
-	ingress uint16
-	cell    uint16
-	record  uint32 // identifies the copy that a running packet capture made of the frame; 0 if none
-	// leaveFree is the number of entries that the frame must leave to other senders, in the ring between the workers.
-	leaveFree uint16
+	listed  uint8        // if it is not 0, the frame is for that many ports instead of "to"; see forward_multicast.go
+	entry   ledger.Entry // set in the first buffer of a frame
 }
 
 const handoffRing = 1024
 
-// emitHandoff passes a frame to the worker that owns its target socket.
-func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p handoffDesc) {
+// emitHandoff passes a frame to the worker that owns its target socket. Otherwise it returns why it cannot, and leaves the
+// buffer to the caller.
+func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p handoffDesc) walk.DropReason {
 	if !w.admitsToWorker(k) {
-		reason := walk.ReasonHandoffFull
 		if p.remote {
-			reason = walk.ReasonUplinkBacklog
+			return walk.ReasonUplinkBacklog
 		}
-		w.dropUnsent(f, src, reason)
-		return
+		return walk.ReasonHandoffFull
 	}
 	w.sentToPort = !p.remote // the port's answer comes back through this worker
-	p.ingress = uint16(k.port)
-	p.record = w.recording
-	p.leaveFree = uint16(leaveFree(&k.quota.ToWorkers))
+	needed := 1
+	if src.Options == linearSource {
+		needed = (f.Len + xsk.MaxFrame - 1) / xsk.MaxFrame
+	}
+	if !w.out[owner].Fits(needed + leaveFree(&k.quota.ToWorkers)) {
+		return walk.ReasonHandoffFull
+	}
 	w.outgoing = w.outgoing[:0]
 	if src.Options == linearSource {
 		parts := w.scatter(k.shard, f)
 		if parts == nil {
-			w.dropUnsent(f, src, walk.ReasonNoFreeFrame)
-			return
+			return walk.ReasonNoFreeFrame
 		}
 		for _, part := range parts {
 			p.addr = part.addr
@@ -67,28 +66,19 @@ func (w *worker) emitHandoff(k *sock, f *walk.Frame, src xsk.Desc, owner int, p 
 		p.len = uint32(f.Len)
 		w.outgoing = append(w.outgoing, p)
 	}
+	w.outgoing[0].entry = w.ledger.Queued(f)
 	for i := range w.outgoing {
 		k.shard.Charge(&k.quota.ToWorkers, w.outgoing[i].addr)
 	}
-	if !w.handOff(owner, w.outgoing) {
-		// The ring to the other worker is full, so drop the frame. The loop below frees all of the frame's
-		// buffers. The option linearSource keeps dropUnsent from freeing one of them too.
-		w.dropUnsent(f, xsk.Desc{Options: linearSource}, walk.ReasonHandoffFull)
-		for i := range w.outgoing {
-			w.chunks.Free(w.outgoing[i].addr)
-		}
-	}
+	w.handOff(owner, w.outgoing)
+	return walk.ReasonNone
 }
 
-// handOff queues all parts of one frame for another worker. If they do not all fit, it queues none and
-// returns false.
-func (w *worker) handOff(to int, parts []handoffDesc) bool {
-	if !w.out[to].Fits(len(parts)+int(parts[0].leaveFree)) || !w.out[to].Stage(parts...) {
-		return false
-	}
+// handOff queues all parts of one frame for another worker. They must fit into the ring.
+func (w *worker) handOff(to int, parts []handoffDesc) {
+	w.out[to].Stage(parts...)
 	w.handoffCount++
 	w.mustWake[to] = true
-	return true
 }
 
 // publishHandoffs makes the queued frames and returned chunks visible to the other workers, and wakes those
@@ -120,7 +110,7 @@ func (w *worker) receiveHandoffs() int {
 			continue
 		}
 		total += n
-		answers = answers || w.mayAnswer(int(w.handoffs[0].ingress))
+		answers = answers || w.mayAnswer(int(w.handoffs[0].entry.Ingress))
 		// Read one byte of every frame before processing any, so that the CPU loads the frames into its cache
 		// in parallel.
 		for i := range w.handoffs[:n] {
@@ -129,10 +119,7 @@ func (w *worker) receiveHandoffs() int {
 		// Load the latest snapshot of the tables. The worker that passed these frames may have used a newer
 		// snapshot than this worker, so the frames may be for ports that this worker does not know yet.
 		w.loadSnapshot()
-		if w.capture != nil {
-			w.acceptCaptured(w.handoffs[:n])
-			continue
-		}
+		w.ledger.HandedIn()
 		for i := 0; i < n; {
 			j := frameEnd(w.handoffs[:n], i)
 			w.acceptHandoff(w.handoffs[i:j])
@@ -155,27 +142,38 @@ func frameEnd(descs []handoffDesc, i int) int {
 	return i
 }
 
-// acceptHandoff queues one frame from another worker for sending on its target socket, or drops the frame.
+// acceptHandoff queues one frame from another worker for sending on each of its targets, or drops it.
 func (w *worker) acceptHandoff(parts []handoffDesc) {
-	p := &parts[0]
-	w.setIngress(int(p.ingress))
-	var reason walk.DropReason
-	switch {
-	case p.listed > 0:
-		w.acceptList(parts)
-		return
+	switch p := &parts[0]; {
 	case p.remote:
-		reason = w.stageForUplink(parts)
+		if reason := w.stageForUplink(parts); reason != walk.ReasonNone {
+			w.loseHandoff(parts, ledger.UplinkDevice(int(p.uplink)), reason)
+		}
+	case p.listed == 0:
+		w.acceptForPort(p.to, parts)
 	default:
-		reason = w.stageForPort(p.to, parts)
-	}
-	if reason != walk.ReasonNone {
-		w.dropHandoff(parts, reason)
-		return
+		for i := range int(p.listed) {
+			w.acceptForPort(listedPort(w.mem.Chunk(p.addr), i), parts)
+		}
 	}
 	for i := range parts {
 		w.chunks.Free(parts[i].addr)
 	}
+}
+
+func (w *worker) acceptForPort(to table.PortID, parts []handoffDesc) {
+	if reason := w.stageForPort(to, parts); reason != walk.ReasonNone {
+		w.loseHandoff(parts, ledger.PortDevice(to), reason)
+	}
+}
+
+// loseHandoff ends a frame from another worker that this one cannot queue.
+func (w *worker) loseHandoff(parts []handoffDesc, to ledger.Device, reason walk.DropReason) {
+	w.pieces = w.pieces[:0]
+	for i := range parts {
+		w.pieces = append(w.pieces, w.mem.Frame(parts[i].addr, int(parts[i].len)))
+	}
+	w.ledger.LostQueued(parts[0].entry, to, ledger.Packet{Pieces: w.pieces}, reason)
 }
 
 // stageForPort queues a copy of a frame from another worker on a port, or returns why it cannot.
@@ -193,22 +191,9 @@ func (w *worker) stageForPort(to table.PortID, parts []handoffDesc) walk.DropRea
 		return walk.ReasonNoFreeFrame
 	}
 	for i := range parts {
-		w.stage(k, w.copyTo(k.shard, parts[i].addr, int(parts[i].len)), parts[i].len, parts[i].options, partCell(parts[0].cell, i))
+		w.stage(k, w.copyTo(k.shard, parts[i].addr, int(parts[i].len)), parts[i].len, parts[i].options, parts[0].entry.Part(i))
 	}
 	return walk.ReasonNone
-}
-
-func (w *worker) dropHandoff(parts []handoffDesc, r walk.DropReason) {
-	// Count the drop, unless the frame is an ICMP error that picot generated: the frame that caused the error
-	// was already counted as dropped.
-	if parts[0].cell != cellErrors {
-		w.tally.drop(r)
-		w.logHandoff(&parts[0], parts[0].to, r)
-	}
-	w.lastDrop = r
-	for i := range parts {
-		w.chunks.Free(parts[i].addr)
-	}
 }
 
 // stageForUplink queues a copy of a frame from another worker on an uplink, or returns why it cannot.
@@ -217,9 +202,10 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 	if t == nil || t.state != SocketUp {
 		return walk.ReasonNoSocket
 	}
-	sender := &t.senders[w.cur]
+	from := int(parts[0].entry.Ingress)
+	sender := &t.senders[from]
 	inner := flowlog.Inner(w.mem.Frame(parts[0].addr, int(parts[0].len)))
-	if !w.admitFrame(t, entering, w.cur, inner, func(completes bool) bool {
+	if !w.admitFrame(t, entering, from, inner, func(completes bool) bool {
 		return w.admitsToUplink(t, sender, len(parts)) || (completes && t.hasRoomToComplete(sender, len(parts)))
 	}) {
 		return walk.ReasonUplinkBacklog
@@ -227,7 +213,7 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 	for i, part := range parts {
 		at := w.copyTo(t.shard, part.addr, int(part.len))
 		t.shard.Charge(sender, at)
-		w.stage(t, at, part.len, part.options, partCell(part.cell, i))
+		w.stage(t, at, part.len, part.options, parts[0].entry.Part(i))
 	}
 	return walk.ReasonNone
 }

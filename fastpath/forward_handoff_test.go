@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -59,10 +60,8 @@ func TestHandoffForAPortOfANewerSnapshot(t *testing.T) {
 			chunk := home.Alloc()
 			at := chunk + headroom
 			copy(r.Memory().Frame(at, len(frame)), frame)
-			part := handoffDesc{addr: at, len: uint32(len(frame)), to: id, ingress: uint16(r.PortA.Index()), cell: cellVerdict + uint16(walk.Local)}
-			if !from.handOff(to.id, []handoffDesc{part}) {
-				t.Fatal("the ring is full")
-			}
+			part := handoffDesc{addr: at, len: uint32(len(frame)), to: id, entry: ledger.Entry{Ingress: uint16(r.PortA.Index()), Verdict: walk.Local}}
+			from.handOff(to.id, []handoffDesc{part})
 			from.publishHandoffs() // a running worker makes this call at the end of each round
 			if c.gone {
 				r.DeletePort(id)
@@ -99,10 +98,10 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 			from := r.workers[r.places[r.PortA].Worker]
 			to := r.places[r.PortB].Worker
 			device := r.kernels[r.PortA]
-			counters := func() Counters { return r.Counters(r.PortA.Index()) }
+			counters := func() ledger.Counters { return r.Counters(r.PortA.Index()) }
 			if packet.MAC(frame[:6]) == UplinkMAC {
 				device = r.uplinks[0]
-				counters = func() Counters { return r.UplinkCounters(0) }
+				counters = func() ledger.Counters { return r.UplinkCounters(0) }
 			}
 			// Replace the sending worker's handoff ring by a full one that no worker reads.
 			full := spsc.New[handoffDesc](1)
@@ -114,7 +113,7 @@ func TestFullHandoffRingFreesEveryChunk(t *testing.T) {
 			}
 			testkit.Until(t, "every frame has a verdict", func() bool {
 				c := counters()
-				return c.RX == frames && c.Unaccounted() == 0
+				return c.RX == frames && unaccounted(c) == 0
 			})
 			if c := r.Audit(); c.Batch+c.Handoff+c.TX != 0 {
 				t.Errorf("chunks that are neither free nor in a fill ring: %+v", c)
@@ -135,7 +134,7 @@ func TestHandoffForAnEarlierPortWithTheSameIndexIsDropped(t *testing.T) {
 	earlier := table.NewPortID(r.PortB.Index(), r.PortB.Generation()-1)
 	r.paused(func() {
 		_, d := from.newFrame(r.pool.Shards[r.places[r.PortA].Shard], 60)
-		from.handOff(to.id, []handoffDesc{{addr: d.Addr, len: d.Len, to: earlier, ingress: uint16(r.PortA.Index()), cell: cellVerdict + uint16(walk.Local)}})
+		from.handOff(to.id, []handoffDesc{{addr: d.Addr, len: d.Len, to: earlier, entry: ledger.Entry{Ingress: uint16(r.PortA.Index()), Verdict: walk.Local}}})
 		from.publishHandoffs()
 		to.receiveHandoffs()
 	})
@@ -155,7 +154,7 @@ func TestUnsentICMPErrorIsNoSecondDrop(t *testing.T) {
 		r.deliver(r.uplinks[1], tooLong)
 		testkit.Until(t, "the workers are done with the frame", func() bool { return r.UplinkCounters(0).RX > uint64(i) && r.Audit().Handoff == 0 })
 	}
-	var c Counters
+	var c ledger.Counters
 	r.paused(func() { c = r.UplinkCounters(0) })
 	if c.Drops[walk.ReasonTooBig] != 3 || c.Verdicts[walk.Dropped] != 3 {
 		t.Errorf("%d drops for 3 frames, of which %d are too big", c.Verdicts[walk.Dropped], c.Drops[walk.ReasonTooBig])
@@ -253,21 +252,21 @@ func (s *stepped) wantDelivered(p tapPort, want int) {
 // A sharedSocket is a socket of worker 0 that has the frames of many tenants.
 type sharedSocket struct {
 	receive  func(frame []byte)
-	counters func() Counters
+	counters func() ledger.Counters
 }
 
 var sharedSockets = map[string]func(s *stepped) sharedSocket{
 	"a native uplink": func(s *stepped) sharedSocket {
 		return sharedSocket{
 			receive:  func(frame []byte) { s.uplink.Deliver(Outer(s.t, frame, nil, uint32(Red), 7)) },
-			counters: func() Counters { return s.UplinkCounters(0) },
+			counters: func() ledger.Counters { return s.UplinkCounters(0) },
 		}
 	},
 	"the UDP transport": func(s *stepped) sharedSocket {
 		peer := useUDP(s.t, s.Engine, s.Node)
 		return sharedSocket{
 			receive:  func(frame []byte) { peer.send(ownPort, peer.datagram(Red, frame)) },
-			counters: func() Counters { return s.UplinkCounters(s.UDPUplink()) },
+			counters: func() ledger.Counters { return s.UplinkCounters(s.UDPUplink()) },
 		}
 	},
 	"an external port": func(s *stepped) sharedSocket {
@@ -280,7 +279,7 @@ var sharedSockets = map[string]func(s *stepped) sharedSocket{
 		s.Must(s.AddPacketPort(id.Index(), Place{}, socket))
 		return sharedSocket{
 			receive:  func(frame []byte) { lan.write(offload.Header{}, frame) },
-			counters: func() Counters { return s.Counters(id.Index()) },
+			counters: func() ledger.Counters { return s.Counters(id.Index()) },
 		}
 	},
 }
@@ -330,7 +329,7 @@ func TestASharedSocketWaitsForNoWorker(t *testing.T) {
 			s.wantDelivered(other, batches*batch)
 			s.run()
 			c := from.counters()
-			if lost := c.Drops[walk.ReasonHandoffFull]; lost == 0 || lost != c.Verdicts[walk.Dropped] || c.Unaccounted() != 0 {
+			if lost := c.Drops[walk.ReasonHandoffFull]; lost == 0 || lost != c.Verdicts[walk.Dropped] || unaccounted(c) != 0 {
 				t.Errorf("the counters are %+v, want drops only at the handoff", c)
 			}
 		})

@@ -32,38 +32,28 @@ type portList struct {
 	ids [maxListed * portIDLen]byte
 }
 
-// emitGroup is worker.emit for a frame whose Next is Members. f is frame i of the batch. "received" is nil unless a
-// capture has examined the batch.
-func (w *worker) emitGroup(k *sock, i int, f *walk.Frame, received *receivedFrame) {
+// emitGroup is worker.emit for a frame whose Next is Members. f is frame i of the batch.
+func (w *worker) emitGroup(k *sock, i int, f *walk.Frame) {
 	var from *table.Port
 	if k.is(anyPort) {
 		from = w.portOf(k)
 	}
 	w.walk.BeginGroup(w.snap, from, i, f)
 	c := &w.groups.copy
-	watched := w.eng.watchers.Load() != 0
 	for first := true; w.walk.NextOfGroup(w.snap, c); first = false {
 		if !first {
-			w.tally.add(cellRX, 1)
-			w.addedFrames++
-			w.unflushed++
+			w.addFrames(1)
 		}
-		if watched {
-			w.logPassed(i, c)
-		}
-		captured := received != nil && w.emitCapturedCopy(k, i, c, received)
-		if !captured && !w.listForWorker(k, f, c) {
+		if alone := w.ledger.Copied(c); alone || !w.listForWorker(k, f, c) {
 			w.emit(k, c, xsk.Desc{Options: linearSource}) // this copies the bytes
 		}
+		w.ledger.CopyDone()
 	}
-	w.noteRepeats(false)
 	for owner := range w.groups.lists {
 		w.handOffList(k, f, owner)
 	}
 	w.publishHandoffs()
-	if src := w.sources[i]; src.Options != linearSource {
-		w.chunks.Free(src.Addr)
-	}
+	w.free(w.sources[i])
 }
 
 // listForWorker notes the copy c of frame f and returns true, if c goes uncut to a port that only another worker can send on.
@@ -90,36 +80,22 @@ func (w *worker) handOffList(k *sock, f *walk.Frame, owner int) {
 	if list.n == 0 {
 		return
 	}
-	shared := *f
-	w.emitHandoff(k, &shared, xsk.Desc{Options: linearSource}, owner, handoffDesc{listed: list.n, cell: cellVerdict + uint16(walk.Local)})
-	if shared.Reason != walk.ReasonNone {
-		w.tally.dropMany(shared.Reason, int(list.n)-1)
-		if w.capture != nil {
-			w.captureListDrop(f, list, shared.Reason)
+	ids := list.ids[:int(list.n)*portIDLen]
+	c := walk.Frame{Buf: f.Buf, Off: f.Off, Len: f.Len, Verdict: walk.Local, Next: walk.Port}
+	if reason := w.emitHandoff(k, &c, xsk.Desc{Options: linearSource}, owner, handoffDesc{listed: list.n}); reason != walk.ReasonNone {
+		for i := range int(list.n) {
+			c.Port = uint16(listedPort(ids, i).Index())
+			w.ledger.Lost(&c, reason)
 		}
 	} else {
 		// The other worker sees the chunk only after the next call of publishHandoffs.
-		copy(w.mem.Chunk(w.outgoing[0].addr), list.ids[:int(list.n)*portIDLen])
+		copy(w.mem.Chunk(w.outgoing[0].addr), ids)
 	}
 	list.n = 0
 }
 
-// acceptList is the part of acceptHandoff for a frame from handOffList.
-func (w *worker) acceptList(parts []handoffDesc) {
-	ids := w.mem.Chunk(parts[0].addr)
-	for i := range int(parts[0].listed) {
-		to := table.PortID(binary.NativeEndian.Uint32(ids[i*portIDLen:]))
-		if r := w.stageForPort(to, parts); r != walk.ReasonNone {
-			w.tally.drop(r)
-			w.logHandoff(&parts[0], to, r)
-			if c := w.capture; c != nil {
-				c.try(func() { c.droppedHandoff(w, parts, to, r) })
-			}
-		}
-	}
-	for i := range parts {
-		w.chunks.Free(parts[i].addr)
-	}
+func listedPort(ids []byte, i int) table.PortID {
+	return table.PortID(binary.NativeEndian.Uint32(ids[i*portIDLen:]))
 }
 
 // sendCopies sends relayed frames to their further recipients (see [walk.Walk.NextCopy]), and returns how many it
@@ -132,12 +108,11 @@ func (w *worker) sendCopies() (n int) {
 			break
 		}
 		if k := w.byPort[p.ID.Index()]; k != nil {
-			w.setIngress(k.port)
+			w.ledger.SetIngress(k.port)
 			f, src := w.newFrame(k.shard, len(frame))
 			copy(f.Bytes(), frame)
-			w.noteRepeats(true)
+			w.ledger.ExpectCopy()
 			w.process(k, w.collect(k, w.frames[:0], f, src))
-			w.noteRepeats(false)
 			w.noteReceived(1)
 			n += w.takeAddedFrames()
 		}

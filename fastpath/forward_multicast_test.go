@@ -12,6 +12,7 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -79,10 +80,10 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 		for _, captured := range []bool{false, true} {
 			t.Run(fmt.Sprint(workers, " workers, captured ", captured), func(t *testing.T) {
 				r, members := newGroupRig(t, workers, n)
-				var capture *Capture
+				var capture *ledger.Capture
 				if captured {
 					var err error
-					capture, err = r.StartCapture(CaptureOptions{})
+					capture, err = r.StartCapture(ledger.CaptureOptions{})
 					r.Must(err)
 					defer r.EndCapture(capture)
 				}
@@ -104,11 +105,11 @@ func TestEachMemberGetsEachFrameOnceAndInOrder(t *testing.T) {
 				wantFrames(t, "the sender", r.kernels[r.PortA], 0, nil)
 				wantFrames(t, "another network", r.kernels[r.PortC], 0, nil)
 				if captured {
-					to := map[Device]int{}
+					to := map[ledger.Device]int{}
 					for _, record := range drained(t, capture, frames*(n+2)) {
 						to[record.To]++
 					}
-					if to[PortDevice(members[n-1])] != frames || to[UplinkDevice(0)] != frames || missedOf(capture) != 0 {
+					if to[ledger.PortDevice(members[n-1])] != frames || to[ledger.UplinkDevice(0)] != frames || missedOf(capture) != 0 {
 						t.Errorf("the capture shows the copies %v and missed %d, want every copy shown", to, missedOf(capture))
 					}
 				}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -247,7 +248,7 @@ func TestEachFragmentIsSentAndCounted(t *testing.T) {
 					}
 				}
 				send(c.want)
-				capture, err := r.StartCapture(CaptureOptions{})
+				capture, err := r.StartCapture(ledger.CaptureOptions{})
 				r.Must(err)
 				defer r.EndCapture(capture)
 				send(2 * c.want)
@@ -299,7 +300,7 @@ func TestSegmentsAreFragmentedWithoutAllocating(t *testing.T) {
 			w.serve()
 			w.flushAll()
 		})
-		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 22*5 {
+		if frames := k.row[ledger.RX].Load(); allocs != 0 || frames != 22*5 {
 			t.Errorf("%v allocations in each round, %d frames", allocs, frames)
 		}
 	})
@@ -330,7 +331,7 @@ func TestFragmentsCountTowardsAPortsShareOfTheWorker(t *testing.T) {
 			}
 			w.flushAll()
 			// A worker can exceed the port's share of frames by one batch, and deducts the excess in the next round.
-			if n := k.row[cellRX].Load(); n < burst || n > rounds*burst+2*batch {
+			if n := k.row[ledger.RX].Load(); n < burst || n > rounds*burst+2*batch {
 				t.Errorf("%d frames in %d rounds", n, rounds)
 			}
 		})

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -54,14 +55,14 @@ func TestTraceAgreesWithTheWorkers(t *testing.T) {
 func (r *rig) agree(c Case, s *table.Snapshot, full *Node) {
 	r.t.Helper()
 	in, at := r.kernels[full.PortA], full.PortA.Index()
-	read := func() Counters { return r.Counters(at) }
+	read := func() ledger.Counters { return r.Counters(at) }
 	trace := func() (walk.Trace, error) { return walk.TracePort(s, &s.Ports[at], walk.DefaultLimits(), c.Frame) }
 	if c.Uplink {
 		in = r.uplinks[0]
-		read = func() Counters { return r.UplinkCounters(0) }
+		read = func() ledger.Counters { return r.UplinkCounters(0) }
 		trace = func() (walk.Trace, error) { return walk.TraceUplink(s, 0, walk.DefaultLimits(), c.Frame) }
 	}
-	counters := func() Counters {
+	counters := func() ledger.Counters {
 		c := read()
 		// Ignore the TX counters, because the worker may still be counting the frame of the previous test case.
 		c.TX, c.TXBytes = 0, 0

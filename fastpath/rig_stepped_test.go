@@ -132,8 +132,8 @@ func (s *stepped) receives(what string, p *steppedPort) {
 // losesOnlyTo fails the test unless the port has dropped frames for the reason r, and for no other.
 func (s *stepped) losesOnlyTo(p *steppedPort, r walk.DropReason) {
 	s.t.Helper()
-	if c := s.Counters(p.id.Index()); c.Drops[r] == 0 || c.Drops[r] != c.Verdicts[walk.Dropped] || c.Unaccounted() != 0 {
-		s.t.Errorf("%d frames were dropped as %s, %d in all, and %d have no verdict", c.Drops[r], r, c.Verdicts[walk.Dropped], c.Unaccounted())
+	if c := s.Counters(p.id.Index()); c.Drops[r] == 0 || c.Drops[r] != c.Verdicts[walk.Dropped] || unaccounted(c) != 0 {
+		s.t.Errorf("%d frames were dropped as %s, %d in all, and %d have no verdict", c.Drops[r], r, c.Verdicts[walk.Dropped], unaccounted(c))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -114,18 +115,18 @@ func (r *rig) deliver(k *xsktest.Kernel, frame []byte) {
 }
 
 // accounted waits until the port has received "want" frames and each has a verdict. It returns the port's counters.
-func (r *rig) accounted(id table.PortID, want uint64) Counters {
+func (r *rig) accounted(id table.PortID, want uint64) ledger.Counters {
 	r.t.Helper()
-	var c Counters
+	var c ledger.Counters
 	testkit.Until(r.t, "all frames accounted for", func() bool {
 		c = r.Counters(id.Index())
-		if c.Unaccounted() < 0 {
+		if unaccounted(c) < 0 {
 			r.paused(func() { c = r.Counters(id.Index()) })
-			if c.Unaccounted() < 0 {
+			if unaccounted(c) < 0 {
 				r.t.Fatalf("%d frames have the verdicts %v", c.RX, c.Verdicts)
 			}
 		}
-		return c.RX == want && c.Unaccounted() == 0
+		return c.RX == want && unaccounted(c) == 0
 	})
 	// Read the counters while the workers are paused. A worker writes its counters one by one, and may count a frame
 	// before sending the frame.
@@ -211,8 +212,8 @@ func (e *Engine) Audit() (c Census) {
 	return c
 }
 
-// Unaccounted returns the number of received frames that have no verdict. It is 0 once the port is idle.
-func (c Counters) Unaccounted() int64 {
+// unaccounted returns the number of received frames that have no verdict. It is 0 once the port is idle.
+func unaccounted(c ledger.Counters) int64 {
 	n := int64(c.RX)
 	for _, v := range c.Verdicts {
 		n -= int64(v)

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -169,8 +170,8 @@ func (r *timedRig) fromNode(p *timedReceiver, frame []byte) []byte {
 }
 
 // counters returns those of all devices.
-func (r *timedRig) counters() []Counters {
-	all := []Counters{r.UplinkCounters(0), r.UplinkCounters(1), r.UplinkCounters(r.UDPUplink())}
+func (r *timedRig) counters() []ledger.Counters {
+	all := []ledger.Counters{r.UplinkCounters(0), r.UplinkCounters(1), r.UplinkCounters(r.UDPUplink())}
 	for i := 1; i < len(r.Snapshot().Ports); i++ {
 		all = append(all, r.Counters(i))
 	}
@@ -191,8 +192,8 @@ func (r *timedRig) lost() uint64 {
 	r.t.Helper()
 	r.finish()
 	for _, c := range r.counters() {
-		if c.Unaccounted() != 0 {
-			r.t.Errorf("%d frames have no verdict", c.Unaccounted())
+		if unaccounted(c) != 0 {
+			r.t.Errorf("%d frames have no verdict", unaccounted(c))
 		}
 	}
 	n, atReceivers := r.dropped(walk.ReasonReceiverCost), uint64(0)

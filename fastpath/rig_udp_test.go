@@ -14,6 +14,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -154,11 +155,11 @@ func (r *rig) publishAndWait() {
 
 // udpAccounted waits until the UDP transport has received "want" packets, and the workers have counted a verdict for
 // each packet.
-func udpAccounted(t *testing.T, e *Engine, want uint64) (c Counters) {
+func udpAccounted(t *testing.T, e *Engine, want uint64) (c ledger.Counters) {
 	t.Helper()
 	testkit.Until(t, fmt.Sprint("the verdicts of ", want, " UDP packets"), func() bool {
 		c = e.UplinkCounters(e.UDPUplink())
-		return c.RX == want && c.Unaccounted() == 0
+		return c.RX == want && unaccounted(c) == 0
 	})
 	return c
 }

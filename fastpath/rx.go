@@ -48,7 +48,6 @@ func (w *worker) newFrame(sh *pool.Shard, n int) (walk.Frame, xsk.Desc) {
 // collect appends a frame that socket k received to the batch, and returns the batch. It processes the batch at
 // once if that is full, or if the frame is in w.linear, which the next frame may need.
 func (w *worker) collect(k *sock, frames []walk.Frame, f walk.Frame, src xsk.Desc) []walk.Frame {
-	w.tally.bytes += uint64(f.Len)
 	w.sources[len(frames)] = src
 	frames = append(frames, f)
 	if src.Options != linearSource && len(frames) < batch {
@@ -58,22 +57,17 @@ func (w *worker) collect(k *sock, frames []walk.Frame, f walk.Frame, src xsk.Des
 	return frames[:0]
 }
 
-// refuse counts a packet of n bytes that the walk does not see, because its offloads cannot be performed.
-func (w *worker) refuse(n int) {
-	w.tally.bytes += uint64(n)
-	w.tally.add(cellRX, 1)
-	w.tally.drop(walk.ReasonOffload)
-	w.logUnread(walk.ReasonOffload, 1)
+// refuse ends a packet that does not reach the walk. See [ledger.Ledger.Refused] for the arguments.
+func (w *worker) refuse(reason walk.DropReason, length int, pieces ...[]byte) {
+	w.ledger.Refused(reason, length, pieces...)
 	w.unflushed++
 }
 
-// setIngress attributes the following counts to ingress port i. It first adds the counts collected so far to
-// the previous port's counters.
-func (w *worker) setIngress(i int) {
-	if i != w.cur {
-		w.tally.publish(&w.rows[w.cur])
-		w.cur = i
-	}
+// addFrames counts further frames into which fragmenting or copying has turned the current one.
+func (w *worker) addFrames(n int) {
+	w.ledger.Added(n)
+	w.addedFrames += n
+	w.unflushed += n
 }
 
 // noteReceived records that n more received descriptors were processed. Once they add up to a full batch, it

@@ -92,7 +92,7 @@ func (w *worker) signalCongestion(k *sock, frames []walk.Frame) {
 		} else if f.SignalCongestion() {
 			k.signals -= 1 + int(f.More)
 			if f.Verdict != walk.Dropped {
-				w.tally.add(cellMarked, 1+int32(f.More))
+				w.ledger.Marked(f.Segments())
 			} else {
 				k.signals -= w.walk.DropRest(f)
 			}

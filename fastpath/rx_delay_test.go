@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath/codel"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
@@ -22,7 +23,7 @@ import (
 
 // overload keeps port A's rx ring full for a number of rounds, and calls the function "between" after each round. It
 // returns the port's counters.
-func (r *round) overload(rounds int, between func()) Counters {
+func (r *round) overload(rounds int, between func()) ledger.Counters {
 	for range rounds {
 		for addr, ok := r.source.TakeFill(); ok; addr, ok = r.source.TakeFill() {
 			copy(r.Memory().Frame(xsk.Addr(r.base+addr+headroom), len(r.frame)), r.frame)
@@ -109,8 +110,8 @@ func TestStandingQueueIsSignalledWhateverTheLengthsOfItsFrames(t *testing.T) {
 			s.uplink.Sent()
 			w.worked += codel.Interval / 5
 		}
-		if c := s.Counters(p.id.Index()); c.Drops[walk.ReasonQueueDelay] == 0 || c.Unaccounted() != 0 {
-			t.Errorf("%s: of %d frames, %d have no verdict, and the drops are %v", name, c.RX, c.Unaccounted(), c.Drops)
+		if c := s.Counters(p.id.Index()); c.Drops[walk.ReasonQueueDelay] == 0 || unaccounted(c) != 0 {
+			t.Errorf("%s: of %d frames, %d have no verdict, and the drops are %v", name, c.RX, unaccounted(c), c.Drops)
 		}
 	}
 }
@@ -201,8 +202,8 @@ func TestStandingQueueOfAKernelSocketIsBoundedToo(t *testing.T) {
 			w.round()
 			w.worked += 2 * packetTarget
 		}
-		var c Counters
-		k.row.addTo(&c)
+		var c ledger.Counters
+		k.row.AddTo(&c)
 		resume()
 		if dropped := c.Drops[walk.ReasonQueueDelay]; dropped == 0 || dropped > c.RX/3 || c.Verdicts[walk.Local]+dropped != c.RX {
 			t.Errorf("%s: of %d frames, %d were forwarded and the drops are %v", kind, c.RX, c.Verdicts[walk.Local], c.Drops)

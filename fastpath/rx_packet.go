@@ -57,13 +57,13 @@ func (w *worker) receivePackets(k *sock, frames int) (total int) {
 			// the frames from before that moment are no loss.
 			return total + n
 		}
-		w.setIngress(k.port)
+		w.ledger.SetIngress(k.port)
 		total += w.processPackets(k, n)
 		k.quota.Refill() // take the chunks that now wait out of the port's own share
 		k.received += uint64(n)
 		if lost {
 			k.received++
-			w.refuse(0)
+			w.refuse(walk.ReasonOffload, 0)
 			total++
 		}
 	}
@@ -94,7 +94,7 @@ func (w *worker) processPackets(k *sock, n int) (total int) {
 			k.quota.Refill()
 			total += whole.Count()
 		default:
-			w.refuse(len(p.Frame))
+			w.refuse(walk.ReasonOffload, len(p.Frame), p.Frame)
 			total++
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -253,7 +254,7 @@ func TestPacketPortsDoNotAllocate(t *testing.T) {
 			w.serve()
 			w.flushAll()
 		})
-		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 21*21 {
+		if frames := k.row[ledger.RX].Load(); allocs != 0 || frames != 21*21 {
 			t.Errorf("%v allocations in each round, %d frames", allocs, frames)
 		}
 	})
@@ -296,9 +297,9 @@ func TestEachSegmentOfARefusedPacketIsADrop(t *testing.T) {
 		a.write(whole(long, 1000), long)
 		want := uint64(i+1) * segments
 		testkit.Until(t, "the packet is received", func() bool { return r.Counters(r.PortA.Index()).RX == want })
-		var c Counters
+		var c ledger.Counters
 		r.paused(func() { c = r.Counters(r.PortA.Index()) })
-		if c.Verdicts[walk.Dropped] != want || c.Unaccounted() != 0 {
+		if c.Verdicts[walk.Dropped] != want || unaccounted(c) != 0 {
 			t.Errorf("%s: verdicts %v, want %d drops", change, c.Verdicts, want)
 		}
 	}

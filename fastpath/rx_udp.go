@@ -45,7 +45,7 @@ const mergedRead = 2
 // receiveUDP is worker.receive for the lane k of the UDP transport.
 func (w *worker) receiveUDP(k *sock, frames int) (total int) {
 	u := &w.udp
-	w.setIngress(u.port)
+	w.ledger.SetIngress(u.port)
 	// The frames come from the transport's sock, but they get the congestion signals of their lane.
 	u.congestionSignals = k.congestionSignals
 	k.readable = false
@@ -101,7 +101,7 @@ func (w *worker) processDatagrams() (n int) {
 func (w *worker) unpack(keys *esp.Keyring, datagram []byte, ecn byte) (n int) {
 	payload, peer, verdict := w.udp.opener.Open(keys, datagram, w.walk.Now)
 	if verdict != esp.Data {
-		w.refuseUDP(len(datagram), endDatagram(verdict, &w.udp.opener.Message, w.udp.messages))
+		w.refuse(endDatagram(verdict, &w.udp.opener.Message, w.udp.messages), len(datagram))
 		return 1
 	}
 	stream, seq := esp.Position(datagram)
@@ -111,7 +111,7 @@ func (w *worker) unpack(keys *esp.Keyring, datagram []byte, ecn byte) (n int) {
 		n++
 	})
 	if !wellFormed {
-		w.refuseUDP(len(datagram), walk.ReasonOuter)
+		w.refuse(walk.ReasonOuter, len(datagram))
 	}
 	return max(n, 1)
 }
@@ -125,9 +125,9 @@ func (w *worker) receiveSRv6(peer *esp.Peer, p *aggfrag.Packet) {
 	mark := srv6.TakeBatch(ip)
 	switch {
 	case !w.comesFrom(peer, ip):
-		w.refuseUDP(p.Len, walk.ReasonOuterSource)
+		w.refuse(walk.ReasonOuterSource, p.Len)
 	case p.Len > table.AnyLength:
-		w.refuseUDP(p.Len, walk.ReasonTooBig)
+		w.refuse(walk.ReasonTooBig, p.Len)
 	case mark&srv6.Batched == 0:
 		w.addSingle(p)
 	case u.signals > 0:
@@ -169,15 +169,6 @@ func (w *worker) comesFrom(peer *esp.Peer, outer packet.IPv6) bool {
 	return ok && w.snap.Nodes[node].Name == peer.Name
 }
 
-// refuseUDP counts a datagram or packet of the given length that does not reach the walk. It is not captured.
-func (w *worker) refuseUDP(length int, reason walk.DropReason) {
-	w.tally.bytes += uint64(length)
-	w.tally.add(cellRX, 1)
-	w.tally.drop(reason)
-	w.logUnread(reason, 1)
-	w.unflushed++
-}
-
 // expireFragments gives up the frames whose other datagrams have not arrived in time, and counts them.
 func (w *worker) expireFragments() {
 	u := &w.udp
@@ -186,11 +177,11 @@ func (w *worker) expireFragments() {
 	}
 	u.unpacker.Age()
 	if lost := u.unpacker.TakeLost(); lost > 0 {
-		w.setIngress(u.port)
-		w.tally.add(cellRX, int32(lost))
-		w.tally.dropMany(walk.ReasonUDPIncomplete, lost)
-		w.logUnread(walk.ReasonUDPIncomplete, lost)
-		w.tally.publish(u.row)
+		w.ledger.SetIngress(u.port)
+		for range lost {
+			w.ledger.Refused(walk.ReasonUDPIncomplete, 0)
+		}
+		w.ledger.Publish()
 	}
 }
 

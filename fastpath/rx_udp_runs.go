@@ -3,11 +3,10 @@
 package fastpath
 
 import (
-	"encoding/binary"
-
 	"picot.dev/picot/fastpath/gro"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -53,7 +52,7 @@ func (w *worker) joinRun(outer *outerHeaders, mark srv6.Batch, pieces [][]byte) 
 	}
 	r.inner = packet.AppendFrom(r.inner[:0], pieces, packet.IPv6Len)
 	same := *outer
-	setPayloadLength(same[:], 0)
+	srv6.SetPayloadLength(same[:], 0)
 	// TCP has no boundaries to keep, so its next packet may continue the run.
 	continues := r.more || r.joined.IsTCP()
 	r.more = mark&srv6.MoreSegments != 0
@@ -80,15 +79,9 @@ func (w *worker) endRun() {
 		w.processWhole(&u.sock, r.outer[:], p)
 	} else {
 		for range n {
-			w.refuse(0)
+			w.refuse(walk.ReasonOffload, 0)
 		}
 	}
 	r.joined.Reset()
 	w.noteReceived(n)
-}
-
-// setPayloadLength makes outer headers, which begin with Ethernet, describe an IPv6 payload of n bytes.
-func setPayloadLength(outer []byte, n int) {
-	const payloadLength = packet.EthernetLen + 4
-	binary.BigEndian.PutUint16(outer[payloadLength:], uint16(n))
 }

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/fastpath/conntrack"
 	"picot.dev/picot/fastpath/esp"
 	"picot.dev/picot/fastpath/flowlog"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/srv6"
@@ -134,7 +135,7 @@ func (r *runRig) pack(packets [][]byte) (datagrams [][]byte) {
 }
 
 // receive lets the datagrams wait for one read, and returns the counters after the given number of further packets.
-func (r *runRig) receive(packets int, datagrams ...[]byte) Counters {
+func (r *runRig) receive(packets int, datagrams ...[]byte) ledger.Counters {
 	r.paused(func() {
 		for _, d := range datagrams {
 			r.node2.send(ownPort, d)
@@ -235,13 +236,13 @@ func TestIncompleteRunIsDeliveredAtOnce(t *testing.T) {
 
 // runOutcome is all that users can see of the frames from an uplink.
 type runOutcome struct {
-	counters           Counters
+	counters           ledger.Counters
 	delivered, records []string
 	flows              map[flowlog.Key]uint64
 }
 
 // outcomeOf sends groups of packets to a port with a policy, an isolation rule, an MTU and a rate limit.
-func outcomeOf(t *testing.T, groups [][][]byte, captured func(*runRig) Device) (o runOutcome) {
+func outcomeOf(t *testing.T, groups [][][]byte, captured func(*runRig) ledger.Device) (o runOutcome) {
 	r := newRunRig(t, 1)
 	r.Must(r.SetNetwork(model.Network{ID: uint32(Red), Name: "red",
 		Isolation: model.Isolation{Rules: []model.IsolationRule{{From: Apps("closed"), To: Apps("open")}}}}))
@@ -255,7 +256,7 @@ func outcomeOf(t *testing.T, groups [][][]byte, captured func(*runRig) Device) (
 		p.MTU = 1000
 	})
 	r.publish()
-	c, err := r.StartCapture(CaptureOptions{Device: captured(r), Snaplen: 1500})
+	c, err := r.StartCapture(ledger.CaptureOptions{Device: captured(r), Snaplen: 1500})
 	r.Must(err)
 	defer r.EndCapture(c)
 	o.flows = map[flowlog.Key]uint64{}
@@ -267,8 +268,8 @@ func outcomeOf(t *testing.T, groups [][][]byte, captured func(*runRig) Device) (
 		for _, f := range frames {
 			o.delivered = append(o.delivered, string(f))
 		}
-		c.Drain(func(x *Captured) {
-			if x.To.Port == 0 || x.Verdict != walk.Local || c.options.Device == x.From {
+		c.Drain(func(x *ledger.Captured) {
+			if x.To.Port == 0 || x.Verdict != walk.Local || captured(r) == x.From {
 				o.records = append(o.records, fmt.Sprint(x.From, x.To, x.Network, x.Verdict, x.Reason, x.Len, x.Data))
 			}
 		})
@@ -298,10 +299,10 @@ func TestMarkOnUnrelatedFramesPassesNothing(t *testing.T) {
 		marked = append(marked, packets)
 		plain = append(plain, unmarked(packets))
 	}
-	for name, captured := range map[string]func(*runRig) Device{
-		"all devices": func(*runRig) Device { return Device{} },
-		"the uplink":  func(r *runRig) Device { return UplinkDevice(r.UDPUplink()) },
-		"the port":    func(r *runRig) Device { return PortDevice(r.PortA) },
+	for name, captured := range map[string]func(*runRig) ledger.Device{
+		"all devices": func(*runRig) ledger.Device { return ledger.Device{} },
+		"the uplink":  func(r *runRig) ledger.Device { return ledger.UplinkDevice(r.UDPUplink()) },
+		"the port":    func(r *runRig) ledger.Device { return ledger.PortDevice(r.PortA) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, want := outcomeOf(t, marked, captured), outcomeOf(t, plain, captured)
@@ -349,7 +350,7 @@ func TestRunsDoNotAllocate(t *testing.T) {
 	p := &aggfrag.Packet{Pieces: make([][]byte, 1)}
 	var n float64
 	r.paused(func() {
-		w.setIngress(w.udp.port)
+		w.ledger.SetIngress(w.udp.port)
 		n = testing.AllocsPerRun(20, func() {
 			for _, segment := range batch {
 				p.Pieces[0], p.Len = segment, len(segment)

@@ -13,6 +13,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -75,7 +76,7 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 	own3, node3 := connect(t, r.Engine, "node3", 0x200)
 	_, deleted := connect(t, r.Engine, "node4", 0x300)
 	r.SetKeys(keyring(p.own, own3))
-	capture, err := r.StartCapture(CaptureOptions{})
+	capture, err := r.StartCapture(ledger.CaptureOptions{})
 	r.Must(err)
 	defer r.EndCapture(capture)
 	outer := Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)
@@ -114,7 +115,7 @@ func TestRefusedUDPPacketsAreOnlyCounted(t *testing.T) {
 		}
 	}
 	got := drained(t, capture, 1)
-	if len(got) != 1 || got[0].From != UplinkDevice(r.UDPUplink()) || !bytes.Equal(got[0].data, outer[packet.EthernetLen+packet.IPv6Len:]) {
+	if len(got) != 1 || got[0].From != ledger.UplinkDevice(r.UDPUplink()) || !bytes.Equal(got[0].data, outer[packet.EthernetLen+packet.IPv6Len:]) {
 		t.Errorf("captured %+v, want one packet from the UDP transport", got)
 	}
 }

@@ -48,7 +48,7 @@ func (w *worker) receiveRing(k *sock, limit int) int {
 		return 0
 	}
 	k.countBogus(bogus)
-	w.setIngress(k.port)
+	w.ledger.SetIngress(k.port)
 
 	frames := w.frames[:0]
 	for i := range w.descs[:n] {
@@ -65,7 +65,6 @@ func (w *worker) receiveRing(k *sock, limit int) int {
 			d = withoutPrefix(d)
 		}
 		k.received++
-		w.tally.bytes += uint64(d.Len)
 		w.sources[len(frames)] = d
 		// Set the fields in place. The compiler would build a literal on the stack, and copying it stalls the CPU.
 		frames = frames[:len(frames)+1]
@@ -149,23 +148,35 @@ func (w *worker) gather(k *sock, d xsk.Desc, frames []walk.Frame) []walk.Frame {
 			return frames[:0]
 		}
 	}
-	n := 0
-	for _, p := range k.parts {
-		if headroom+n+int(p.Len) <= len(w.linear) {
-			copy(w.linear[headroom+n:], w.mem.Frame(p.Addr, int(p.Len)))
-		}
-		n += int(p.Len)
-		w.chunks.Free(p.Addr)
+	n := w.gatherPieces(k)
+	if n > walk.MaxLen {
+		w.refuse(walk.ReasonMalformed, n, w.pieces...)
+		w.freeParts(k)
+		return frames[:0]
+	}
+	at := headroom
+	for _, piece := range w.pieces {
+		at += copy(w.linear[at:], piece)
+	}
+	w.freeParts(k)
+	return w.collect(k, frames[:0], walk.Frame{Buf: w.linear, Off: headroom, Len: n}, xsk.Desc{Options: linearSource})
+}
+
+// gatherPieces puts the buffers of k.parts into w.pieces, and returns their length.
+func (w *worker) gatherPieces(k *sock) (length int) {
+	w.pieces = w.pieces[:0]
+	for _, d := range k.parts {
+		w.pieces = append(w.pieces, w.mem.Frame(d.Addr, int(d.Len)))
+		length += int(d.Len)
+	}
+	return length
+}
+
+func (w *worker) freeParts(k *sock) {
+	for _, d := range k.parts {
+		w.chunks.Free(d.Addr)
 	}
 	k.parts = k.parts[:0]
-	if headroom+n <= len(w.linear) {
-		return w.collect(k, frames[:0], walk.Frame{Buf: w.linear, Off: headroom, Len: n}, xsk.Desc{Options: linearSource})
-	}
-	w.tally.bytes += uint64(n)
-	w.tally.add(cellRX, 1)
-	w.tally.drop(walk.ReasonMalformed)
-	w.logUnread(walk.ReasonMalformed, 1)
-	return frames[:0]
 }
 
 // prefixOf returns the prefix in the first descriptor of a frame.
@@ -187,21 +198,13 @@ func withoutPrefix(d xsk.Desc) xsk.Desc {
 
 // processParts decides, and sends or drops, the packet of segments in k.parts. It then frees the chunks.
 func (w *worker) processParts(k *sock, h offload.Header) {
-	w.pieces = w.pieces[:0]
-	length := 0
-	for _, d := range k.parts {
-		w.pieces = append(w.pieces, w.mem.Frame(d.Addr, int(d.Len)))
-		length += int(d.Len)
-	}
+	length := w.gatherPieces(k)
 	p := &w.packets.whole
 	if p.AcceptPieces(&h, w.pieces) == offload.Segments && p.Len(0) <= walk.MaxLen {
 		w.processWhole(k, nil, p)
 		w.addedFrames += max(0, p.Count()-len(k.parts))
 	} else {
-		w.refuse(length)
+		w.refuse(walk.ReasonOffload, length, w.pieces...)
 	}
-	for _, d := range k.parts {
-		w.chunks.Free(d.Addr)
-	}
-	k.parts = k.parts[:0]
+	w.freeParts(k)
 }

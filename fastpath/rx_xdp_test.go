@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
@@ -239,7 +240,7 @@ func TestRingPacketsDoNotAllocate(t *testing.T) {
 				w.flushAll()
 			}
 		})
-		if frames := k.row[cellRX].Load(); allocs != 0 || frames != 21*22 {
+		if frames := k.row[ledger.RX].Load(); allocs != 0 || frames != 21*22 {
 			t.Errorf("%v allocations in each round, %d frames", allocs, frames)
 		}
 	})

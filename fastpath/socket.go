@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -66,7 +67,7 @@ type sock struct {
 	queue  int     // the number of the queue, or of the lane
 	queues []*sock // the sockets of the same device at this worker, or its lanes, including this one
 
-	row *row
+	row *ledger.Row
 
 	watched       bool // true while the socket is in the worker's epoll set; an idle socket always is
 	watchedFrames int  // the number of frames that the socket received or sent since it was added to epoll
@@ -76,11 +77,11 @@ type sock struct {
 	sockBlocking
 	sockQueue
 
-	staged  []xsk.Desc // the descriptors that are queued for sending, but are not in the tx ring yet
-	cells   []rowCell  // for each queued descriptor, the counter to increase when the descriptor is sent
-	granted int        // the socket may hold this many unsent frames; for more, the worker must call sock.grant
-	touched bool       // true while the socket is in worker.touched, the list of sockets with frames to send
-	sending bool       // true while the socket is in worker.sending, the list of sockets whose frames the kernel is still sending
+	staged  []xsk.Desc     // the descriptors that are queued for sending, but are not in the tx ring yet
+	entries []ledger.Entry // one for each queued descriptor
+	granted int            // the socket may hold this many unsent frames; for more, the worker must call sock.grant
+	touched bool           // true while the socket is in worker.touched, the list of sockets with frames to send
+	sending bool           // true while the socket is in worker.sending, the list of sockets whose frames the kernel is still sending
 	state   SocketState
 
 	sendGSO func(*worker, *sock, [][]byte) unix.Errno // sends a packet of many segments; nil if the socket cannot
@@ -133,7 +134,7 @@ func (w *worker) portOf(k *sock) *table.Port {
 // countBogus counts n invalid descriptors from the kernel.
 func (k *sock) countBogus(n int) {
 	if n > 0 {
-		k.row.add(cellBogus, uint64(n))
+		k.row.Add(ledger.Bogus, uint64(n))
 	}
 }
 
@@ -211,7 +212,7 @@ func (w *worker) register(k *sock) error {
 	w.socks[k.slot] = k
 	w.relink(k)
 	if w.eng.isFirstQueue(k) {
-		k.senders = make([]pool.Account, len(w.rows))
+		k.senders = make([]pool.Account, w.eng.numRows())
 		w.uplinks[k.uplink] = k
 	} else if k.queue == 0 {
 		w.byPort[k.port] = k
@@ -259,10 +260,7 @@ func (w *worker) unregister(k *sock) {
 		_ = unix.EpollCtl(w.epfd, unix.EPOLL_CTL_DEL, k.packet.FD(), nil)
 		w.watching--
 	}
-	for _, p := range k.parts {
-		w.chunks.Free(p.Addr)
-	}
-	k.parts = nil
+	w.freeParts(k)
 }
 
 // stopSending makes the worker drop the frames for a port.

@@ -10,6 +10,7 @@ import (
 	"github.com/gopacket/gopacket/layers"
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
@@ -69,7 +70,7 @@ func TestCaptureHasEachDatagramOfAMergedTunnel(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1})
 	r.plugWhole(r.PortB)
 	w := r.workers[0]
-	c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortB)})
+	c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortB)})
 	frames := tunnelFrames(t, 10, vxlanTCP(t, 1000))
 	w.do(func() {
 		// A tap takes whole UDP packets only since Linux 6.2.
@@ -89,7 +90,7 @@ func TestCaptureHasEachDatagramOfAForwardedTunnel(t *testing.T) {
 	const n = 10
 	r := newRig(t, Config{Workers: 1})
 	a, _ := r.plugWhole(r.PortA)
-	c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortA)})
+	c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortA)})
 	payload := vxlanTCP(t, 1000)
 	var h offload.Header
 	h.SetUDP(tunnelUDP, len(payload))

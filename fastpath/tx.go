@@ -3,30 +3,29 @@
 package fastpath
 
 import (
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
 
 // This file queues frames on their sockets, and sends them in batches.
 //
-//	stage ─ flush ─ tx_xdp.go, tx_packet.go or tx_udp.go ─ count
+//	stage ─ flush ─ tx_xdp.go, tx_packet.go or tx_udp.go ─ end
 //
 // The frames for a slow port first wait in its queue (tx_queue.go).
 
 // maxStaged is the maximum number of frames that wait for one socket before the worker flushes them.
 const maxStaged = 256
 
-// stage queues a descriptor for sending on socket t. The descriptor enters the tx ring at the next
-// flush. Once the frame is sent, it is counted for the port on which it arrived. The argument "cell" selects
-// which of that port's counters is increased.
-func (w *worker) stage(t *sock, at xsk.Addr, n, options uint32, cell uint16) {
-	if len(t.staged) >= maxStaged && cell != noCell {
+// stage queues a descriptor for sending on socket t. The descriptor enters the tx ring at the next flush.
+func (w *worker) stage(t *sock, at xsk.Addr, n, options uint32, entry ledger.Entry) {
+	if len(t.staged) >= maxStaged && entry.IsReceived() {
 		// The socket's send queue is full, so flush it. Never flush in the middle of a frame, because all
 		// buffers of one frame must enter the tx ring together.
 		w.flush(t)
 	}
 	t.staged = append(t.staged, xsk.Desc{Addr: at, Len: n, Options: options})
-	t.cells = append(t.cells, rowCell{uint16(w.cur), cell, w.recording})
+	t.entries = append(t.entries, entry)
 	if !t.touched {
 		t.touched = true
 		w.touched = append(w.touched, t)
@@ -41,7 +40,7 @@ func (w *worker) flushAll() {
 	}
 	w.touched = w.touched[:0]
 	w.unflushed = 0
-	w.tally.publish(&w.rows[w.cur])
+	w.ledger.Publish()
 	w.publishHandoffs()
 }
 
@@ -55,7 +54,7 @@ func (w *worker) flush(k *sock) {
 		w.enqueueStaged(k, w.send(k))
 	}
 	k.staged = k.staged[:0]
-	k.cells = k.cells[:0]
+	k.entries = k.entries[:0]
 }
 
 // send sends the staged frames of k until its port must wait. It returns the number of descriptors that it has sent or dropped.
@@ -98,34 +97,14 @@ func (k *sock) skipFrames(at, n int) int {
 	return at
 }
 
-// count updates the counters after an attempt to send descriptors. The descriptors k.staged[from:sent] were
-// sent. The descriptors k.staged[sent:to] were dropped for the given reason.
-func (w *worker) count(k *sock, from, sent, to int, reason walk.DropReason) {
-	descs, current := k.staged[from:to], w.cur
-	bytes, frames := uint64(0), uint64(0)
-	for i, c := range k.cells[from:sent] {
-		bytes += uint64(descs[i].Len)
-		if c.cell != noCell {
-			frames++
-			w.setIngress(int(c.row))
-			w.tally.add(int(c.cell), 1)
-		}
-	}
-	for i, c := range k.cells[sent:to] {
-		if c.cell != noCell && c.cell != cellErrors {
-			w.setIngress(int(c.row))
-			w.tally.drop(reason)
-			d := k.staged[sent+i]
-			w.logLost(w.mem.Frame(d.Addr, int(d.Len)), k.port, reason, 1)
-		}
-	}
-	w.setIngress(current)
-	if w.capture != nil {
-		w.capture.try(func() { w.capture.flushed(w, k, from, sent, to, reason) })
-	}
+// end ends frames after an attempt to send them. The descriptors k.staged[from:sent] were sent. The descriptors
+// k.staged[sent:to] were dropped for the given reason.
+func (w *worker) end(k *sock, from, sent, to int, reason walk.DropReason) {
+	w.ledger.Sent(k.port, k.staged[from:sent], k.entries[from:sent])
 	k.sent += uint64(sent - from)
-	k.row.add(cellTX, frames)
-	k.row.add(cellTXBytes, bytes)
+	for at := sent; at < to; at = k.skipFrames(at, 1) {
+		w.ledger.LostQueued(k.entries[at], w.ledger.DeviceAt(k.port), w.ledger.Frame(k.staged[at:]), reason)
+	}
 }
 
 // inject sends a frame that the agent built on the socket k. It returns false if the caller may try again.
@@ -147,19 +126,14 @@ func (w *worker) inject(k *sock, frame []byte) bool {
 	if parts == nil {
 		return false
 	}
-	before := k.sent
 	for _, p := range parts {
 		if native {
 			k.shard.Charge(&k.senders[k.port], p.addr)
 		}
-		// The agent built this frame and no port received it, so do not count a verdict for it (noCell).
-		w.stage(k, p.addr, p.len, p.options, noCell)
+		w.stage(k, p.addr, p.len, p.options, w.ledger.Injected())
 	}
 	w.flushAll()
 	// If the kernel refused a packet of the UDP transport, the path to the node is broken. Return true all the
 	// same, so that a probe counts as lost.
-	if k.sent != before {
-		k.row.add(cellTX, 1)
-	}
 	return true
 }

@@ -83,7 +83,7 @@ func (w *worker) endDraining(k *sock) {
 // usesPacketSocket reports whether the staged frame i leaves through the packet socket of the AF_XDP port k.
 func (w *worker) usesPacketSocket(k *sock, i int) bool {
 	frame := w.mem.Frame(k.staged[i].Addr, int(k.staged[i].Len))
-	from := int(k.cells[i].row)
+	from := int(k.entries[i].Ingress)
 	skips := w.skipsRings(from) || (w.walk.Now < k.runsUntil && from == w.udp.port)
 	return w.packets.tcp.Matches(frame) || (skips && !hasServiceTag(frame))
 }

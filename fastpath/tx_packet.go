@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/gro"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
@@ -49,9 +50,9 @@ func (w *worker) transmitPackets(k *sock, from, to int) {
 		w.endDelivery(k, began, n)
 		end := k.skipFrames(at, max(n, 1))
 		if errno == 0 {
-			w.count(k, at, end, end, walk.ReasonNone)
+			w.end(k, at, end, end, walk.ReasonNone)
 		} else {
-			w.count(k, at, at, end, w.sendFailed(k, errno))
+			w.end(k, at, at, end, w.sendFailed(k, errno))
 		}
 		at, frame = end, frame+max(n, 1)
 	}
@@ -168,7 +169,7 @@ func (w *worker) sendGSO(k *sock, pieces [][]byte) unix.Errno {
 func (w *worker) sendMerged(k *sock) (done int) {
 	w.merged.Tunnels = w.takesMergedTunnels(k)
 	for i := 0; i+mergeFrom <= len(k.staged); i++ {
-		if k.staged[i].Len < gro.MinFrame || k.cells[i].cell == noCell {
+		if k.staged[i].Len < gro.MinFrame || !k.entries[i].IsReceived() {
 			continue
 		}
 		end := i + w.merge(k, k.staged[i:])
@@ -182,20 +183,12 @@ func (w *worker) sendMerged(k *sock) (done int) {
 			}
 			pieces := w.merged.Finish()
 			reason, ok := w.sendWhole(k, pieces, w.merged.Segments())
-			if ok && w.capture != nil {
-				w.capture.try(func() { w.capture.flushedMerged(w, k, i, end, pieces, reason) })
-			}
-			switch {
-			case !ok:
+			if !ok {
 				k.mergePause = min(max(2*k.mergePause, firstMergePause), lastMergePause)
 				k.mergeAt = w.walk.Now + int64(k.mergePause)
 				return i
-			case reason == walk.ReasonNone:
-				w.count(k, i, end, end, reason)
-				k.row.add(cellTXMerged, uint64(w.merged.Segments()-1))
-			default:
-				w.count(k, i, i, end, reason)
 			}
+			w.endMerged(k, i, end, pieces, reason)
 			for _, d := range k.staged[i:end] {
 				w.chunks.Free(d.Addr)
 			}
@@ -204,6 +197,21 @@ func (w *worker) sendMerged(k *sock) (done int) {
 		i = max(i, end-1)
 	}
 	return done
+}
+
+// endMerged ends the frames in k.staged[from:to], which were sent as the packet in pieces unless the reason is set.
+func (w *worker) endMerged(k *sock, from, to int, pieces [][]byte, reason walk.DropReason) {
+	withoutVirtioHeader(pieces)
+	p := ledger.Packet{Pieces: pieces, Segments: w.merged.Segments()}
+	for _, d := range k.staged[from:k.skipFrames(from, 1)] {
+		p.SegmentLen += int(d.Len)
+	}
+	w.ledger.Merged(k.port, k.entries[from:to], p, w.merged.IsTCP(), reason)
+	sent := to
+	if reason != walk.ReasonNone {
+		sent = from
+	}
+	w.end(k, from, sent, to, reason)
 }
 
 // merge adds frames from the start of descs to w.merged until one cannot be merged for k. It returns the number of

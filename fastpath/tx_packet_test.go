@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -76,7 +77,7 @@ func TestSegmentsAreMergedInOrder(t *testing.T) {
 			w.do(func() {
 				k := w.byPort[r.PortB.Index()]
 				k.sendGSO = func(*worker, *sock, [][]byte) unix.Errno {
-					before = append(before, int(k.sent-k.row[cellTXMerged].Load()*8/7))
+					before = append(before, int(k.sent-k.row[ledger.TXMerged].Load()*8/7))
 					return c.errno
 				}
 			})

@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/fastpath/fair"
 	"picot.dev/picot/fastpath/fifo"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
@@ -18,10 +19,10 @@ import (
 // This file puts frames into the queue of a port that must not get them at once. Package fair decides that, and
 // tx_queue_serve.go delivers them later.
 //
-//	flush ─┬─ send ──────────────────────────────────────┬─ count
+//	flush ─┬─ send ──────────────────────────────────────┬─ end
 //	       └─ enqueue ─ the port's queue ─ stage ─ send ─┘
 //
-// A queue holds copies, so it takes no chunks from other ports. A frame is counted and captured only when it leaves the
+// A queue holds copies, so it takes no chunks from other ports. A frame gets its end in the ledger only when it leaves the
 // queue. It is lost only if the queue is full, or if it has waited for maxWait.
 //
 // Tests: TestBurstsToASlowReceiverLoseNothing, TestSlowReceiverDelaysNoOtherPort, TestHostileReceiversCostOnlyThemselves.
@@ -155,13 +156,13 @@ func (w *worker) endDelivery(k *sock, began int64, frames int) {
 // enqueueStaged moves the frames from k.staged[from] on into the queue of k, or drops them.
 func (w *worker) enqueueStaged(k *sock, from int) {
 	for from < len(k.staged) {
-		end, c := k.skipFrames(from, 1), k.cells[from]
+		end := k.skipFrames(from, 1)
 		pieces := w.queues.pieces[:0]
 		for _, d := range k.staged[from:end] {
 			pieces = append(pieces, w.mem.Frame(d.Addr, int(d.Len)))
 		}
-		if !w.enqueueFrame(k, fifo.Label{Ingress: c.row, Cell: c.cell, Record: c.record}, pieces) {
-			w.count(k, from, from, end, walk.ReasonReceiverCost)
+		if !w.enqueueFrame(k, labelOf(k.entries[from]), pieces) {
+			w.end(k, from, from, end, walk.ReasonReceiverCost)
 			w.noteOverload(k, 1)
 		}
 		for _, d := range k.staged[from:end] {
@@ -169,6 +170,15 @@ func (w *worker) enqueueStaged(k *sock, from int) {
 		}
 		from = end
 	}
+}
+
+// labelOf returns the label in which a queue stores an entry, and entryOf is its inverse.
+func labelOf(e ledger.Entry) fifo.Label {
+	return fifo.Label{Record: e.Record, Ingress: e.Ingress, Verdict: uint8(e.Verdict)}
+}
+
+func entryOf(l fifo.Label) ledger.Entry {
+	return ledger.Entry{Record: l.Record, Ingress: l.Ingress, Verdict: walk.Verdict(l.Verdict)}
 }
 
 // enqueueFrame is enqueue for an ordinary frame.
@@ -179,17 +189,17 @@ func (w *worker) enqueueFrame(k *sock, l fifo.Label, pieces [][]byte) bool {
 
 // enqueueWhole copies a packet of segments from the current ingress device into the queue of k, or drops it.
 func (w *worker) enqueueWhole(k *sock, p *offload.Packet, first *walk.Frame) {
+	entry := w.ledger.Queued(first)
 	if w.signalQueue(k, first) {
-		w.endWholeAt(k, p, first, walk.ReasonQueueDelay)
+		w.endWhole(k, entry, p, walk.ReasonQueueDelay)
 		return
 	}
 	p.Follow(first.Bytes()) // it may have got an ECN mark
-	l := fifo.Label{Ingress: uint16(w.cur), Cell: cellVerdict + uint16(walk.Local), Record: w.recording, Segments: uint16(p.Count())}
+	l := labelOf(entry)
+	l.Segments = uint16(p.Count())
 	if !w.enqueue(k, l, p.AppendWhole(w.queues.pieces[:0]), false) {
-		w.endWholeAt(k, p, first, walk.ReasonReceiverCost)
+		w.endWhole(k, entry, p, walk.ReasonReceiverCost)
 		w.noteOverload(k, p.Count())
-	} else if w.recording != 0 {
-		w.holdRecording()
 	}
 }
 
@@ -242,7 +252,7 @@ func (w *worker) signalQueue(k *sock, f *walk.Frame) (drop bool) {
 	}
 	k.signalAt = now + signalEvery
 	if signalled.Verdict != walk.Dropped {
-		w.tally.add(cellMarked, int32(f.Segments()))
+		w.ledger.Marked(f.Segments())
 	}
 	return signalled.Verdict == walk.Dropped
 }

@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"picot.dev/picot/fastpath/fifo"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
 
 // This file delivers the packets that tx_queue.go has queued. It copies frames back into chunks and stages them again, so
-// they take the same sockets, are merged, and are counted and captured like any others. The frames that a port has no time
+// they take the same sockets, are merged, and end like any others. The frames that a port has no time
 // for stay in its queue.
 
 // serveQueues gives the queues their time after a round, which is "idle" if it had few frames. It returns 0 if it has
@@ -46,7 +47,7 @@ func (w *worker) serveNextQueue() bool {
 	q.serving = true
 	w.serveQueue(next)
 	q.serving = false
-	w.tally.publish(&w.rows[w.cur])
+	w.ledger.Publish()
 	w.tick()
 	return true
 }
@@ -96,12 +97,12 @@ func (w *worker) frontFragment(k *sock) []byte {
 }
 
 // serveFrames sends the ordinary frames at the front of the queue of k. A fragment leaves alone, so that frontHasExpired
-// sees each. So does a frame of the agent, which worker.count leaves to its sender to count.
+// sees each.
 func (w *worker) serveFrames(k *sock) {
 	at := k.backlog.Front()
 	first := at.Label()
-	isAlone := func(l fifo.Label) bool { return l.Segments > 0 || l.Fragment || l.Cell == noCell }
-	for n, l := 1, first; w.restage(k, w.flatten(at.AppendPieces(w.queues.pieces[:0])), l); n++ {
+	isAlone := func(l fifo.Label) bool { return l.Segments > 0 || l.Fragment }
+	for n, l := 1, first; w.restage(k, w.flatten(at.AppendPieces(w.queues.pieces[:0])), entryOf(l)); n++ {
 		if n == k.backlog.Len() || n == batch || isAlone(l) {
 			break
 		}
@@ -111,12 +112,8 @@ func (w *worker) serveFrames(k *sock) {
 			break
 		}
 	}
-	before := k.sent
 	for range w.sendRestaged(k) {
 		w.popFront(k)
-	}
-	if first.Cell == noCell && k.sent != before {
-		k.row.add(cellTX, 1)
 	}
 }
 
@@ -141,19 +138,15 @@ func (w *worker) serveWhole(k *sock, l fifo.Label, pieces [][]byte) {
 	}
 	if k.cutFrom == 0 && w.takesWhole(k) && w.mayTake(k, p.Count()) {
 		if reason, ok := w.sendWhole(k, p.AppendWhole(w.pieces[:0]), p.Count()); ok {
-			w.setIngress(int(l.Ingress))
-			w.countWhole(k, p, reason)
-			w.captureFront(k, reason)
+			w.endWhole(k, entryOf(l), p, reason)
 			w.popFront(k)
 			return
 		}
 	}
-	segment := l
-	segment.Record &^= tokenSlot | tokenUndecided // one record stands for all segments
 	for i := k.cutFrom; i < min(p.Count(), k.cutFrom+batch); i++ {
 		frame := w.linear[:p.Len(i)]
 		p.Cut(i, frame)
-		if !w.restage(k, frame, segment) {
+		if !w.restage(k, frame, entryOf(l).Segment()) {
 			break
 		}
 	}
@@ -161,14 +154,12 @@ func (w *worker) serveWhole(k *sock, l fifo.Label, pieces [][]byte) {
 	if k.cutFrom < p.Count() {
 		return
 	}
-	if l.Record != 0 {
-		w.captureFront(k, walk.ReasonNone)
-	}
+	w.ledger.Settle(entryOf(l))
 	w.popFront(k)
 }
 
 // restage stages a copy of a queued frame on k. It returns false if k may take no more chunks.
-func (w *worker) restage(k *sock, frame []byte, l fifo.Label) bool {
+func (w *worker) restage(k *sock, frame []byte, entry ledger.Entry) bool {
 	need := (len(frame) + xsk.MaxFrame - 1) / xsk.MaxFrame
 	if k.shard.Spare() < need || len(k.staged) >= maxStaged {
 		return false
@@ -178,7 +169,7 @@ func (w *worker) restage(k *sock, frame []byte, l fifo.Label) bool {
 	}
 	for i, part := range w.scatter(k.shard, &walk.Frame{Buf: frame, Len: len(frame)}) {
 		k.staged = append(k.staged, xsk.Desc{Addr: part.addr, Len: part.len, Options: part.options})
-		k.cells = append(k.cells, rowCell{l.Ingress, partCell(l.Cell, i), l.Record})
+		k.entries = append(k.entries, entry.Part(i))
 	}
 	return true
 }
@@ -199,7 +190,7 @@ func (w *worker) sendRestaged(k *sock) (frames int) {
 	}
 	w.noteSent(k, frames)
 	k.staged = k.staged[:0]
-	k.cells = k.cells[:0]
+	k.entries = k.entries[:0]
 	k.granted = 0
 	return frames
 }
@@ -221,21 +212,15 @@ func (w *worker) popFront(k *sock) {
 // dropFront drops the first packet of the queue of k.
 func (w *worker) dropFront(k *sock, reason walk.DropReason) {
 	front := k.backlog.Front()
-	l, pieces := front.Label(), front.AppendPieces(w.queues.pieces[:0])
-	frames := 1
-	if l.Segments > 0 {
-		withoutVirtioHeader(pieces)
-		frames = int(l.Segments) - k.cutFrom
+	l := front.Label()
+	lost := ledger.Packet{Pieces: front.AppendPieces(w.queues.pieces[:0]), Segments: int(l.Segments), Gone: k.cutFrom}
+	if p := &w.packets.whole; l.Segments > 0 && p.AcceptPieces(withoutVirtioHeader(lost.Pieces), lost.Pieces) == offload.Segments {
+		lost.SegmentLen = p.Len(0)
 	}
-	if l.Cell != noCell && l.Cell != cellErrors {
-		w.setIngress(int(l.Ingress))
-		w.tally.dropMany(reason, frames)
-		w.logLost(pieces[0], k.port, reason, frames)
-	}
+	w.ledger.LostQueued(entryOf(l), w.ledger.DeviceAt(k.port), lost, reason)
 	if reason == walk.ReasonReceiverCost {
-		w.noteOverload(k, frames)
+		w.noteOverload(k, lost.Frames())
 	}
-	w.captureFront(k, reason)
 	w.popFront(k)
 }
 
@@ -244,7 +229,7 @@ func (w *worker) discardQueue(k *sock, reason walk.DropReason) {
 	for k.backlog.Len() > 0 {
 		w.dropFront(k, reason)
 	}
-	w.tally.publish(&w.rows[w.cur])
+	w.ledger.Publish()
 }
 
 // discardQueues drops the packets of the chosen sockets, whose ports are too slow for the time that is left.
@@ -254,27 +239,4 @@ func (w *worker) discardQueues(chosen func(*sock) bool) {
 			w.discardQueue(k, walk.ReasonReceiverCost)
 		}
 	}
-}
-
-// captureFront captures the first packet of the queue of k, or releases its record. The reason is set if it was dropped.
-func (w *worker) captureFront(k *sock, reason walk.DropReason) {
-	c := w.capture
-	if c == nil {
-		return
-	}
-	c.try(func() {
-		front := k.backlog.Front()
-		l := front.Label()
-		if l.Record != 0 {
-			c.lose(l.Record, reason, max(int(l.Segments)-k.cutFrom-1, 0))
-			c.release(l.Record, reason)
-			return
-		}
-		c.pieces = front.AppendPieces(c.pieces[:0])
-		var frame Captured
-		if p := &w.packets.whole; l.Segments > 0 && p.AcceptPieces(withoutVirtioHeader(c.pieces), c.pieces) == offload.Segments {
-			frame = Captured{Segments: p.Count(), SegmentLen: p.Len(0)}
-		}
-		c.recordQueued(w, frame, int(l.Ingress), k.port, l.Cell, reason, c.pieces)
-	})
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath/fifo"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/offload"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -507,7 +508,7 @@ func TestCaptureShowsWhatBecameOfQueuedFrames(t *testing.T) {
 			if ofSender {
 				device = r.sender.id
 			}
-			c, err := r.StartCapture(CaptureOptions{Device: PortDevice(device), Snaplen: 100})
+			c, err := r.StartCapture(ledger.CaptureOptions{Device: ledger.PortDevice(device), Snaplen: 100})
 			r.Must(err)
 			sent := 0
 			for range 12 {
@@ -518,7 +519,7 @@ func TestCaptureShowsWhatBecameOfQueuedFrames(t *testing.T) {
 			delivered := int(r.Counters(p.id.Index()).TX)
 			r.Must(r.RemovePort(p.id.Index()))
 			verdicts := map[walk.Verdict]int{}
-			c.Drain(func(x *Captured) { verdicts[x.Verdict] += max(x.Segments, 1) })
+			c.Drain(func(x *ledger.Captured) { verdicts[x.Verdict] += max(x.Segments, 1) })
 			r.EndCapture(c)
 			if verdicts[walk.Local] != delivered || verdicts[walk.Dropped] != sent-delivered || delivered == sent {
 				t.Errorf("%s: the port got %d of %d frames, but the capture of port %d has the verdicts %v", name, delivered, sent, device, verdicts)
@@ -576,7 +577,7 @@ func TestQueuesDoNotAllocate(t *testing.T) {
 	k := w.byPort[p.id.Index()]
 	pieces := [][]byte{Fragments(r.sender.frame(p.mac, 8000), 1, 1480)[0]}
 	allocations := testing.AllocsPerRun(1000, func() {
-		w.enqueueFrame(k, fifo.Label{Cell: noCell}, pieces)
+		w.enqueueFrame(k, labelOf(w.ledger.Injected()), pieces)
 		w.frontHasExpired(k)
 		w.dropFront(k, walk.ReasonReceiverCost)
 	})

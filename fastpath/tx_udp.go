@@ -42,7 +42,7 @@ func (w *worker) transmitUDP() {
 			path = w.pathTo(outer)
 			locator = outer.Destination().Hi
 		}
-		if u.cells[i].cell == noCell && !u.asData {
+		if !u.entries[i].IsReceived() && !u.asData {
 			// The agent's packets leave alone (worker.inject) and whole, because its probes test the size of datagrams.
 			path.Size = aggfrag.MaxPacket
 		}
@@ -53,12 +53,12 @@ func (w *worker) transmitUDP() {
 	for _, errno := range u.sender.Flush(u.open[len(u.open)-1]) {
 		end := u.skipFrames(at, 1)
 		if errno != 0 {
-			w.count(&u.sock, from, at, end, refusal(errno))
+			w.end(&u.sock, from, at, end, refusal(errno))
 			from = end
 		}
 		at = end
 	}
-	w.count(&u.sock, from, at, at, walk.ReasonNone)
+	w.end(&u.sock, from, at, at, walk.ReasonNone)
 	for _, d := range u.staged {
 		w.chunks.Free(d.Addr)
 	}
@@ -137,19 +137,19 @@ func (w *worker) sendInPlace(p *offload.Packet, first *walk.Frame) {
 		}
 		room = room[headersLen:]
 	}
-	var sent, bytes uint64
+	sent, bytes := 0, 0
 	for i, errno := range u.sender.Flush(u.open[len(u.open)-1]) {
-		if errno != 0 {
-			w.tally.drop(refusal(errno))
-			w.logUnsent(p.Headers(), 0, refusal(errno), 1)
+		if errno == 0 {
+			sent++
+			bytes += packet.EthernetLen + len(outer) + p.Len(i)
 			continue
 		}
-		sent++
-		bytes += uint64(packet.EthernetLen + len(outer) + p.Len(i))
+		if sent == i {
+			p.CutFirst(first.Bytes()[headroom-first.Off:]) // the headers above have replaced it
+		}
+		w.ledger.Lost(first, refusal(errno))
 	}
-	w.tally.add(cellVerdict+int(walk.Remote), int32(sent))
+	w.ledger.SentSegments(u.port, sent, bytes)
 	w.noteSent(&u.sock, p.Count())
-	u.sent += sent
-	u.row.add(cellTX, sent)
-	u.row.add(cellTXBytes, bytes)
+	u.sent += uint64(sent)
 }

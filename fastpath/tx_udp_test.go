@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/fastpath/aggfrag"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -129,7 +130,7 @@ func TestUnsentUDPPacketsHaveTheirReasons(t *testing.T) {
 	r := newRig(t, Config{Workers: 1})
 	p := useUDP(t, r.Engine, r.Node)
 	p.ns.IP(t, "link set lo mtu 1300")
-	capture, err := r.StartCapture(CaptureOptions{})
+	capture, err := r.StartCapture(ledger.CaptureOptions{})
 	r.Must(err)
 	defer r.EndCapture(capture)
 	for i, c := range []struct {

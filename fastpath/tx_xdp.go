@@ -3,6 +3,7 @@
 package fastpath
 
 import (
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
 )
@@ -21,7 +22,7 @@ func (w *worker) transmitRing(k *sock, from, to int) {
 	}
 	fit := wholeFrames(descs, min(len(descs), k.xs.TXFree()))
 	sent := k.quota.Transmit(descs[:fit])
-	w.count(k, from, from+sent, to, walk.ReasonTXFull)
+	w.end(k, from, from+sent, to, walk.ReasonTXFull)
 	for _, d := range descs[sent:] {
 		w.chunks.Free(d.Addr)
 	}
@@ -71,7 +72,7 @@ func (w *worker) kick(k *sock) {
 			}
 			queued = now
 		case xsk.KickBusy:
-			k.row.add(cellTXBusy, 1)
+			k.row.Add(ledger.TXBusy, 1)
 			queued = k.xs.TXQueued()
 		case xsk.KickDown:
 			w.setState(k, SocketDown)

@@ -101,7 +101,7 @@ func TestAnswersLeaveByAQueueThatSends(t *testing.T) {
 	testkit.Until(t, "an ICMP error for each on the first queue", func() bool {
 		sent += len(r.uplinks[0].Sent())
 		c := r.UplinkCounters(0)
-		return sent == 4 && c.Errors == 4 && c.Drops[walk.ReasonTooBig] == 4 && c.Unaccounted() == 0
+		return sent == 4 && c.Errors == 4 && c.Drops[walk.ReasonTooBig] == 4 && unaccounted(c) == 0
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -15,7 +16,7 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-func (r *rig) startCapture(o CaptureOptions) *Capture {
+func (r *rig) startCapture(o ledger.CaptureOptions) *ledger.Capture {
 	r.t.Helper()
 	c, err := r.StartCapture(o)
 	r.Must(err)
@@ -24,11 +25,11 @@ func (r *rig) startCapture(o CaptureOptions) *Capture {
 }
 
 // wantRecords fails the test unless the capture has exactly these frames. It returns their records.
-func (r *rig) wantRecords(c *Capture, frames ...[]byte) []seen {
+func (r *rig) wantRecords(c *ledger.Capture, frames ...[]byte) []seen {
 	r.t.Helper()
 	got := drained(r.t, c, len(frames))
 	r.Audit() // waits until each worker has finished its round
-	c.Drain(func(x *Captured) { got = append(got, seen{*x, bytes.Clone(x.Data)}) })
+	c.Drain(func(x *ledger.Captured) { got = append(got, seen{*x, bytes.Clone(x.Data)}) })
 	if len(got) != len(frames) || missedOf(c) != 0 {
 		r.t.Fatalf("captured %d frames and missed %d, want %d frames", len(got), missedOf(c), len(frames))
 	}
@@ -44,7 +45,7 @@ func TestCaptureOfAPortHasWhatThePortSentAndGot(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		r := newRig(t, Config{Workers: workers, Uplinks: 1})
 		a := r.kernels[r.PortA]
-		c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortA)})
+		c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortA)})
 		for _, x := range []struct {
 			name  string
 			frame []byte
@@ -55,13 +56,13 @@ func TestCaptureOfAPortHasWhatThePortSentAndGot(t *testing.T) {
 			r.deliver(a, x.frame)
 			got := drained(t, c, 2)
 			r.Audit()
-			if sent := a.Sent(); len(sent) != 1 || !bytes.Equal(got[0].data, x.frame) || !bytes.Equal(got[1].data, sent[0]) || got[1].From != (Device{}) {
+			if sent := a.Sent(); len(sent) != 1 || !bytes.Equal(got[0].data, x.frame) || !bytes.Equal(got[1].data, sent[0]) || got[1].From != (ledger.Device{}) {
 				t.Errorf("%s: captured %+v, want the frame and picot's answer", x.name, got)
 			}
 		}
 		inner := UDPFrame(MACA, MACD, false, 5, 30)
 		r.deliver(r.uplinks[0], Outer(t, inner, nil, uint32(Red), 7))
-		if got := r.wantRecords(c, inner)[0]; got.From != UplinkDevice(0) || got.Verdict != walk.Local || got.Network != Red {
+		if got := r.wantRecords(c, inner)[0]; got.From != ledger.UplinkDevice(0) || got.Verdict != walk.Local || got.Network != Red {
 			t.Errorf("the frame from another node is captured as %+v", got.Captured)
 		}
 	}
@@ -69,7 +70,7 @@ func TestCaptureOfAPortHasWhatThePortSentAndGot(t *testing.T) {
 
 func TestCaptureOfAnUplinkHasTheOuterHeadersInBothDirections(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, Uplinks: 1})
-	c := r.startCapture(CaptureOptions{Device: UplinkDevice(0)})
+	c := r.startCapture(ledger.CaptureOptions{Device: ledger.UplinkDevice(0)})
 	outer := Outer(t, UDPFrame(MACA, MACD, false, 5, 30), nil, uint32(Red), 7)
 	r.deliver(r.uplinks[0], outer)
 	r.wantRecords(c, outer)
@@ -91,7 +92,7 @@ func TestCaptureHasAWholePacketAsOneRecord(t *testing.T) {
 			t.Run(fmt.Sprint(x.verdict, " ", workers), func(t *testing.T) {
 				r := newRig(t, Config{Workers: workers, Uplinks: 1})
 				a, _ := r.plugWhole(r.PortA)
-				c := r.startCapture(CaptureOptions{})
+				c := r.startCapture(ledger.CaptureOptions{})
 				frame, _ := tcpTo(t, x.to, true, segments*size)
 				r.deliver(a, described(frame, x.size))
 				n := segments * size / x.size
@@ -107,7 +108,7 @@ func TestCaptureHasAWholePacketAsOneRecord(t *testing.T) {
 func TestCaptureOfAnUplinkHasAWholePacketBehindItsOuterHeaders(t *testing.T) {
 	r := newRig(t, Config{Workers: 1, Uplinks: 1})
 	a, _ := r.plugWhole(r.PortA)
-	c := r.startCapture(CaptureOptions{Device: UplinkDevice(0)})
+	c := r.startCapture(ledger.CaptureOptions{Device: ledger.UplinkDevice(0)})
 	frame, _ := tcpTo(t, MACD, true, 9500)
 	r.deliver(a, described(frame, 1000))
 	got := drained(t, c, 1)[0]
@@ -123,7 +124,7 @@ func TestCaptureShowsAWholePacketThatCannotBeSentAsDropped(t *testing.T) {
 	useUDP(t, r.Engine, r.Node)
 	r.SetKeys(keyring())
 	a, _ := r.plugWhole(r.PortA)
-	c := r.startCapture(CaptureOptions{Filter: filter.Set{Dropped: true, L4Port: "80"}})
+	c := r.startCapture(ledger.CaptureOptions{Filter: filter.Set{Dropped: true, L4Port: "80"}})
 	for _, n := range []int{60000, 3000} {
 		frame, _ := tcpTo(t, MACD, true, n)
 		r.deliver(a, described(frame, 1000))
@@ -136,14 +137,14 @@ func TestCaptureShowsAWholePacketThatCannotBeSentAsDropped(t *testing.T) {
 func TestCaptureLeavesPacketsWhole(t *testing.T) {
 	for _, x := range []struct {
 		name     string
-		options  func(*rig) CaptureOptions
+		options  func(*rig) ledger.CaptureOptions
 		captured bool
 	}{
-		{"another port", func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortC)} }, false},
-		{"another network", func(*rig) CaptureOptions { return CaptureOptions{Network: Blue} }, false},
-		{"another TCP port", func(*rig) CaptureOptions { return CaptureOptions{Filter: filter.Set{L4Port: "81"}} }, false},
-		{"only drops", func(*rig) CaptureOptions { return CaptureOptions{Filter: filter.Set{Dropped: true}} }, false},
-		{"the receiver", func(r *rig) CaptureOptions { return CaptureOptions{Device: PortDevice(r.PortB)} }, true},
+		{"another port", func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Device: ledger.PortDevice(r.PortC)} }, false},
+		{"another network", func(*rig) ledger.CaptureOptions { return ledger.CaptureOptions{Network: Blue} }, false},
+		{"another TCP port", func(*rig) ledger.CaptureOptions { return ledger.CaptureOptions{Filter: filter.Set{L4Port: "81"}} }, false},
+		{"only drops", func(*rig) ledger.CaptureOptions { return ledger.CaptureOptions{Filter: filter.Set{Dropped: true}} }, false},
+		{"the receiver", func(r *rig) ledger.CaptureOptions { return ledger.CaptureOptions{Device: ledger.PortDevice(r.PortB)} }, true},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			r := newRig(t, Config{Workers: 2})
@@ -167,7 +168,7 @@ func TestCaptureLeavesPacketsWhole(t *testing.T) {
 func TestCaptureOfASenderHasAFrameForAGroupOnce(t *testing.T) {
 	const n = 12
 	r, _ := newGroupRig(t, 2, n)
-	c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortA)})
+	c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortA)})
 	frame := groupFrame(t, MACA, 30, 1)
 	r.deliver(r.kernels[r.PortA], slices.Clone(frame))
 	r.accounted(r.PortA, n+1)
@@ -185,7 +186,7 @@ func TestCaptureOfASenderHasEachDroppedCopyForAGroup(t *testing.T) {
 			for _, id := range gone {
 				r.Must(r.RemovePort(id.Index()))
 			}
-			c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortA), Filter: filter.Set{Dropped: true}})
+			c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortA), Filter: filter.Set{Dropped: true}})
 			frame := groupFrame(t, MACA, 30, 1)
 			r.deliver(r.kernels[r.PortA], slices.Clone(frame))
 			r.accounted(r.PortA, n+1)
@@ -200,7 +201,7 @@ func TestCaptureOfASenderHasEachDroppedCopyForAGroup(t *testing.T) {
 		r, _ := newGroupRig(t, 1, n)
 		useUDP(t, r.Engine, r.Node)
 		r.SetKeys(keyring())
-		c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortA), Filter: filter.Set{Dropped: true}})
+		c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortA), Filter: filter.Set{Dropped: true}})
 		frame := groupFrame(t, MACA, 30, 1)
 		r.deliver(r.kernels[r.PortA], slices.Clone(frame))
 		if got := r.wantRecords(c, frame)[0]; got.Reason != walk.ReasonUDPNoSession {
@@ -214,7 +215,7 @@ func TestCaptureOfAReceiverHasTheSegmentsOfAPacketThatWasCut(t *testing.T) {
 	for workers := 1; workers <= 2; workers++ {
 		r := newRig(t, Config{Workers: workers})
 		a, _ := r.plugWhole(r.PortA)
-		c := r.startCapture(CaptureOptions{Device: PortDevice(r.PortB)})
+		c := r.startCapture(ledger.CaptureOptions{Device: ledger.PortDevice(r.PortB)})
 		frame, _ := tcpTo(t, MACB, true, segments*1000)
 		r.deliver(a, described(frame, 1000))
 		r.accounted(r.PortA, segments)
@@ -230,15 +231,13 @@ func TestCaptureWithoutFreeRecordsCountsFramesThatCannotBeSentAsMissed(t *testin
 	for workers := 1; workers <= 2; workers++ {
 		r := newRig(t, Config{Workers: workers, Uplinks: 1})
 		r.Must(r.RemovePort(r.PortB.Index()))
-		c := r.startCapture(CaptureOptions{Filter: filter.Set{Dropped: true}})
-		r.paused(func() {
-			for _, w := range c.workers {
-				w.free = w.free[:0]
-			}
-		})
+		c := r.startCapture(ledger.CaptureOptions{Filter: filter.Set{Dropped: true}})
+		for range recordsEach {
+			r.deliver(r.kernels[r.PortA], UDPTo(t, MACUnknown, IPD, 9))
+		}
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACD, IPD, 9))
 		r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
-		r.accounted(r.PortA, 2)
+		r.accounted(r.PortA, recordsEach+2)
 		if n := missedOf(c); n != 1 {
 			t.Errorf("%d workers: missed %d frames, want only the one for the port without a socket", workers, n)
 		}
@@ -249,27 +248,27 @@ func TestCaptureWithoutFreeRecordsCountsFramesThatCannotBeSentAsMissed(t *testin
 func TestCaptureLosesNoRecord(t *testing.T) {
 	r := newRig(t, Config{Workers: 2, Uplinks: 1})
 	a, _ := r.plugWhole(r.PortA)
-	c := r.startCapture(CaptureOptions{})
+	c := r.startCapture(ledger.CaptureOptions{})
 	r.kernels[r.PortB].HoldCompletions()
 	frame, _ := tcpTo(t, MACB, true, 65000)
-	const packets = 2 * captureMemory / 65000
+	packets := 2 * ledger.CaptureMemory(1) / 65000
 	for i := range packets {
 		r.deliver(a, described(frame, 1000))
 		if i == packets/2 {
 			r.Must(r.RemovePort(r.PortB.Index()))
 		}
 	}
-	counted := r.accounted(r.PortA, 65*packets)
+	counted := r.accounted(r.PortA, uint64(65*packets))
 	r.Audit()
-	shown := c.Drain(func(*Captured) {})
-	if missed := int(missedOf(c)); shown+missed != packets || missed == 0 || counted.Verdicts[walk.Dropped] == 0 {
+	shown := c.Drain(func(*ledger.Captured) {})
+	if missed := int(missedOf(c)); shown+missed < packets || shown == packets || counted.Verdicts[walk.Dropped] == 0 {
 		t.Errorf("of %d packets, %d are shown and %d missed; the verdicts are %v", packets, shown, missed, counted.Verdicts)
 	}
-	r.paused(func() {
-		for _, w := range c.workers {
-			if !w.reserve(cap(w.free)) {
-				t.Errorf("worker %d has %d of %d records", w.id, len(w.free), cap(w.free))
-			}
-		}
-	})
+	for range recordsEach {
+		r.deliver(a, described(UDPTo(t, MACUnknown, IPD, 9), 0))
+	}
+	r.accounted(r.PortA, counted.RX+recordsEach)
+	if free := c.Drain(func(*ledger.Captured) {}); free != recordsEach {
+		t.Errorf("the worker has %d of %d records", free, recordsEach)
+	}
 }

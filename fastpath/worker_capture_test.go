@@ -8,41 +8,13 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/optiontest"
-	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/xsk"
 )
-
-func TestPanicInACaptureLosesNoFrame(t *testing.T) {
-	for name, damage := range map[string]func(*Capture){
-		"before the walk": func(c *Capture) { c.records = nil },
-		"after sending": func(c *Capture) {
-			for _, w := range c.workers {
-				w.finished = nil
-			}
-		},
-	} {
-		for workers := 1; workers <= 2; workers++ {
-			t.Run(name, func(t *testing.T) {
-				r := newRig(t, Config{Workers: workers, Uplinks: 1}).withQueues(2)
-				c, err := r.StartCapture(CaptureOptions{})
-				r.Must(err)
-				defer r.EndCapture(c)
-				r.paused(func() { damage(c) })
-				for range 10 {
-					r.deliver(r.kernels[r.PortA], UDPTo(t, MACB, IPB, 9))
-				}
-				if got := r.accounted(r.PortA, 10); got.Verdicts[walk.Local] != 10 {
-					t.Errorf("the verdicts are %v, want 10 frames forwarded locally", got.Verdicts)
-				}
-				testkit.Until(t, "the capture to report its panic", func() bool { return c.Panic() != nil })
-			})
-		}
-	}
-}
 
 // A worker sends a captured frame, and reuses its buffer (chunk) in the same batch for a frame that is not captured.
 // If that second frame is dropped, the capture must not report the first one as dropped.
@@ -112,10 +84,13 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 		return 0
 	}
 	send(1)
-	c, err := e.StartCapture(CaptureOptions{})
+	c, err := e.StartCapture(ledger.CaptureOptions{})
 	n.Must(err)
 	defer e.EndCapture(c)
-	c.workers[from.id].free = c.workers[from.id].free[:1] // leave only one free capture record; the first frame gets that record
+	// Leave only one free capture record; the first frame gets that record.
+	frame = UDPTo(t, MACUnknown, IPB, 9)
+	send(recordsEach - 1)
+	frame = UDPTo(t, MACB, IPB, 9)
 	// When the tx ring is full, the fake kernel sends the first frame in the ring. That frees two buffers (chunks) and
 	// one slot of the ring.
 	b.OnKick = func() unix.Errno {
@@ -133,7 +108,7 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 	if k := e.Counters(n.PortA.Index()); k.Drops[walk.ReasonTXFull] != 2 || k.Verdicts[walk.Local] != maxStaged+2 {
 		t.Fatalf("%d frames were sent, and the drops are %v; want 2 drops for the full tx ring", k.Verdicts[walk.Local], k.Drops)
 	}
-	got := drained(t, c, 1)
+	got := drained(t, c, recordsEach)[recordsEach-1:]
 	if len(got) != 1 || got[0].Verdict != walk.Local || missedOf(c) != maxStaged+2 {
 		t.Errorf("the capture missed %d frames and shows %v %v; want one frame with a local verdict", missedOf(c), got[0].Verdict, got[0].Reason)
 	}
@@ -143,7 +118,7 @@ func TestCaptureTellsChunksApart(t *testing.T) {
 func TestCaptureJumboFrames(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		r := jumboRig(t, workers)
-		c, err := r.StartCapture(CaptureOptions{Snaplen: 8000})
+		c, err := r.StartCapture(ledger.CaptureOptions{Snaplen: 8000})
 		r.Must(err)
 		for i, x := range []struct {
 			frame []byte

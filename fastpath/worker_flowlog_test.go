@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"testing"
-	"time"
 
 	"picot.dev/picot/fastpath/flowlog"
 	"picot.dev/picot/fastpath/outbox"
@@ -21,8 +20,9 @@ import (
 // loggedFlows ends the period of the workers' flow logs, and returns their reports.
 func loggedFlows(s *stepped) (all []flowlog.Report) {
 	for _, w := range s.workers {
-		w.flows.dropped.Tick(w.walk.Now + int64(time.Hour))
-		w.flows.passed.Tick(w.walk.Now + int64(time.Hour))
+		for _, flows := range w.ledger.FlowLogs() {
+			flows.Flush(w.walk.Now)
+		}
 	}
 	s.Flows().Drain(outbox.All, func(r flowlog.Report) { all = append(all, r) })
 	return all

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	. "picot.dev/picot/fastpath/walk/walktest"
 )
 
@@ -113,7 +114,7 @@ func TestQuietFlowFromAnotherNodePassesBulkFlows(t *testing.T) {
 	r := newStillRig(t, Config{Workers: 1, ChunksPerShard: 2432})
 	p := useUDP(t, r.Engine, r.Node)
 	r.publish()
-	capture, err := r.StartCapture(CaptureOptions{Device: UplinkDevice(r.UDPUplink())})
+	capture, err := r.StartCapture(ledger.CaptureOptions{Device: ledger.UplinkDevice(r.UDPUplink())})
 	r.Must(err)
 	defer r.EndCapture(capture)
 	bulk := Outer(t, UDPFrame(MACA, MACD, false, 1, 1000), nil, uint32(Red), 7)

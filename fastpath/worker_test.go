@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
@@ -98,7 +99,7 @@ func TestRoundDoesNotAllocate(t *testing.T) {
 		if n := testing.AllocsPerRun(50, func() { r.burst() }); n != 0 {
 			t.Errorf("%s: %v allocations a round", name, n)
 		}
-		c, err := r.StartCapture(CaptureOptions{})
+		c, err := r.StartCapture(ledger.CaptureOptions{})
 		r.Must(err)
 		if n := testing.AllocsPerRun(50, func() { r.burst() }); n != 0 {
 			t.Errorf("%s, captured: %v allocations a round", name, n)
@@ -118,7 +119,7 @@ func BenchmarkRound(b *testing.B) {
 	b.Run("answer", func(b *testing.B) { benchmarkRound(b, ARPFrame(b, packet.Broadcast, MACA, 1, IPA, IPD)) })
 	b.Run("captured", func(b *testing.B) {
 		r := newRound(b, UDPFrame(MACB, MACA, false, 1, 22))
-		_, err := r.StartCapture(CaptureOptions{})
+		_, err := r.StartCapture(ledger.CaptureOptions{})
 		r.Must(err)
 		r.bench(b)
 	})
@@ -205,8 +206,8 @@ func (r *round) burst() (frames int) {
 	start := time.Now()
 	r.w.round()
 	r.spent += time.Since(start) - r.kicks
-	if r.capture != nil {
-		r.capture.Drain(func(*Captured) {})
+	if r.capture.Capture != nil {
+		r.capture.Drain(func(*ledger.Captured) {})
 	}
 	return frames
 }

@@ -15,7 +15,7 @@ import (
 
 	"github.com/gopacket/gopacket/pcapgo"
 
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/srv6"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -26,7 +26,7 @@ import (
 
 func TestRequestTravels(t *testing.T) {
 	for _, r := range []Request{
-		{Snaplen: fastpath.MaxSnaplen},
+		{Snaplen: ledger.MaxSnaplen},
 		{
 			ID: "x&y", Port: "default/a", Network: "red", Filter: filter.Set{
 				Verdicts: []string{"dropped", "consumed"}, Reasons: []string{"runt", "spoofed_ip"}, Dropped: true,
@@ -135,24 +135,24 @@ func newNamed(t *testing.T) named {
 // comment, and the number of frames that the capture missed.
 func TestFileIsWhole(t *testing.T) {
 	n := newNamed(t)
-	a, up := fastpath.PortDevice(n.a), fastpath.UplinkDevice(0)
-	gone := fastpath.PortDevice(table.NewPortID(9, 3))
+	a, up := ledger.PortDevice(n.a), ledger.UplinkDevice(0)
+	gone := ledger.PortDevice(table.NewPortID(9, 3))
 	sid := packet.IPFromAddr(netip.MustParseAddr("2001:db8:0:2:d20:0:6400:7"))
 	frames := []struct {
-		fastpath.Captured
+		ledger.Captured
 		device, comment string
 	}{
-		{fastpath.Captured{From: a, To: up, Network: 100, Verdict: walk.Remote, SID: sid}, "v-a",
+		{ledger.Captured{From: a, To: up, Network: 100, Verdict: walk.Remote, SID: sid}, "v-a",
 			"verdict=remote port=v-a endpoint=default/a network=red to=up0 node=node2 sid=2001:db8:0:2:d20:0:6400:7"},
-		{fastpath.Captured{From: up, To: a, Network: 100, Verdict: walk.Local}, "up0", "verdict=local port=up0 network=red to=v-a to-endpoint=default/a"},
-		{fastpath.Captured{From: a, Network: 100, Reason: walk.ReasonTooBig, Reply: true}, "v-a",
+		{ledger.Captured{From: up, To: a, Network: 100, Verdict: walk.Local}, "up0", "verdict=local port=up0 network=red to=v-a to-endpoint=default/a"},
+		{ledger.Captured{From: a, Network: 100, Reason: walk.ReasonTooBig, Reply: true}, "v-a",
 			"verdict=dropped reason=too_big port=v-a endpoint=default/a network=red icmp-error=sent"},
-		{fastpath.Captured{From: up, Reason: walk.ReasonOuterSource}, "up0", "verdict=dropped reason=outer_source_unknown port=up0"},
-		{fastpath.Captured{From: gone, Network: 300, Reason: walk.ReasonNetwork}, "#9", "verdict=dropped reason=network_unknown port=#9 network=300"},
-		{fastpath.Captured{To: a, Network: 100, Verdict: walk.Answered}, "v-a", "verdict=generated network=red to=v-a to-endpoint=default/a"},
-		{fastpath.Captured{From: up, To: a, Network: 100, Verdict: walk.Local, Segments: 3, SegmentLen: 70}, "up0",
+		{ledger.Captured{From: up, Reason: walk.ReasonOuterSource}, "up0", "verdict=dropped reason=outer_source_unknown port=up0"},
+		{ledger.Captured{From: gone, Network: 300, Reason: walk.ReasonNetwork}, "#9", "verdict=dropped reason=network_unknown port=#9 network=300"},
+		{ledger.Captured{To: a, Network: 100, Verdict: walk.Answered}, "v-a", "verdict=generated network=red to=v-a to-endpoint=default/a"},
+		{ledger.Captured{From: up, To: a, Network: 100, Verdict: walk.Local, Segments: 3, SegmentLen: 70}, "up0",
 			"verdict=local port=up0 network=red to=v-a to-endpoint=default/a segments=3 segment-length=70"},
-		{fastpath.Captured{From: up, To: a, Network: 100, Reason: walk.ReasonTXFull, Segments: 3, SegmentLen: 70, Delivered: 2}, "up0",
+		{ledger.Captured{From: up, To: a, Network: 100, Reason: walk.ReasonTXFull, Segments: 3, SegmentLen: 70, Delivered: 2}, "up0",
 			"verdict=dropped reason=" + walk.ReasonTXFull.String() + " port=up0 network=red to=v-a to-endpoint=default/a segments=3 segment-length=70 segments-sent=2"},
 	}
 	var file bytes.Buffer
@@ -231,14 +231,14 @@ func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 	var file bytes.Buffer
 	questions := 0
 	n := late{newNamed(t), &questions}
-	up, a := fastpath.UplinkDevice(0), fastpath.PortDevice(n.a)
+	up, a := ledger.UplinkDevice(0), ledger.PortDevice(n.a)
 	w, err := NewWriter(&file, Request{Snaplen: 64}, n, "node1", up)
 	if err != nil {
 		t.Fatal(err)
 	}
 	const frames = 6
 	for i := range frames {
-		c := fastpath.Captured{From: a, To: up, Verdict: walk.Remote, Data: make([]byte, 20), Len: 20}
+		c := ledger.Captured{From: a, To: up, Verdict: walk.Remote, Data: make([]byte, 20), Len: 20}
 		if i%2 == 1 {
 			c.From = up
 			c.To = a
@@ -271,13 +271,13 @@ func TestEndpointsAreAskedForUntilKnown(t *testing.T) {
 
 func TestCountEndsTheFile(t *testing.T) {
 	n := newNamed(t)
-	a := fastpath.PortDevice(n.a)
+	a := ledger.PortDevice(n.a)
 	w, err := NewWriter(io.Discard, Request{Snaplen: 64, Count: 2}, n, "node1", a)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, want := range []uint64{1, 2, 2} {
-		if err := w.Write(&fastpath.Captured{From: a, Data: make([]byte, 20), Len: 20}); err != nil {
+		if err := w.Write(&ledger.Captured{From: a, Data: make([]byte, 20), Len: 20}); err != nil {
 			t.Fatal(err)
 		}
 		if w.Full() != (want == 2) || w.Frames() != want {

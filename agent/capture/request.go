@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/flowlog"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/filter"
 )
@@ -104,7 +104,7 @@ func ParseQuery(q url.Values) (Request, error) {
 		}
 	}
 	if r.Snaplen == 0 {
-		r.Snaplen = fastpath.MaxSnaplen
+		r.Snaplen = ledger.MaxSnaplen
 	}
 	return r, errors.Join(err, r.Check())
 }
@@ -114,8 +114,8 @@ func (r Request) Check() error {
 	if err := cmp.Or(r.Filter.Normalize(), flowlog.CheckReasons(&r.Filter)); err != nil {
 		return fmt.Errorf("%w: %w", ErrRequest, err)
 	}
-	if r.Snaplen < 0 || r.Snaplen > fastpath.MaxSnaplen {
-		return fmt.Errorf("%w: --snaplen %d: give 1 to %d bytes", ErrRequest, r.Snaplen, fastpath.MaxSnaplen)
+	if r.Snaplen < 0 || r.Snaplen > ledger.MaxSnaplen {
+		return fmt.Errorf("%w: --snaplen %d: give 1 to %d bytes", ErrRequest, r.Snaplen, ledger.MaxSnaplen)
 	}
 	if r.Duration < 0 {
 		return fmt.Errorf("%w: --duration %v: give a time, such as 10s", ErrRequest, r.Duration)
@@ -124,8 +124,8 @@ func (r Request) Check() error {
 }
 
 // Options converts a valid request to the data path's options. The caller must set Device and Network.
-func (r Request) Options() fastpath.CaptureOptions {
-	return fastpath.CaptureOptions{Snaplen: r.Snaplen, Filter: r.Filter}
+func (r Request) Options() ledger.CaptureOptions {
+	return ledger.CaptureOptions{Snaplen: r.Snaplen, Filter: r.Filter}
 }
 
 // Reasons are the names of all drop reasons.

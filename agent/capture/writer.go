@@ -17,7 +17,7 @@ import (
 	"github.com/gopacket/gopacket/pcapgo"
 
 	"picot.dev/picot/agent/remedy"
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
@@ -41,7 +41,7 @@ type Writer struct {
 	names     Names
 	maxFrames uint64
 	snaplen   int
-	devices   map[fastpath.Device]*device
+	devices   map[ledger.Device]*device
 	order     []*device // the captured devices, in the order of their pcapng interface numbers
 	frames    uint64
 	// comments holds the recent comments, by the fields that they describe. Formatting one costs more than the rest
@@ -50,15 +50,15 @@ type Writer struct {
 	snapshot *table.Snapshot // the tables from which the comments have their names
 }
 
-// commentKey holds the fields of a [fastpath.Captured] that its comment describes.
+// commentKey holds the fields of a [ledger.Captured] that its comment describes.
 type commentKey struct {
-	from, to                        fastpath.Device
-	network                         table.NetworkID
-	verdict                         walk.Verdict
-	reason                          walk.DropReason
-	reply                           bool
-	sid                             packet.IP
-	segments, segmentLen, delivered int
+	from, to                                 ledger.Device
+	network                                  table.NetworkID
+	verdict                                  walk.Verdict
+	reason                                   walk.DropReason
+	reply                                    bool
+	sid                                      packet.IP
+	segments, segmentLen, delivered, counted int
 }
 
 const (
@@ -71,7 +71,7 @@ const (
 
 // device is a port or uplink in the capture file.
 type device struct {
-	of             fastpath.Device
+	of             ledger.Device
 	name, endpoint string
 	// number is the device's interface number in the pcapng file, or -1 if the file does not list the device
 	// yet.
@@ -81,10 +81,10 @@ type device struct {
 
 // NewWriter returns a Writer for a valid request and writes the file header to out. A pcapng file
 // must begin with an interface, so NewWriter adds one for the device given as first.
-func NewWriter(out io.Writer, r Request, names Names, node string, first fastpath.Device) (*Writer, error) {
+func NewWriter(out io.Writer, r Request, names Names, node string, first ledger.Device) (*Writer, error) {
 	w := &Writer{
 		names: names, maxFrames: r.Count, snaplen: r.Snaplen,
-		devices: map[fastpath.Device]*device{}, comments: map[commentKey][]string{},
+		devices: map[ledger.Device]*device{}, comments: map[commentKey][]string{},
 	}
 	section := pcapgo.NgWriterOptions{SectionInfo: pcapgo.NgSectionInfo{
 		OS: "Linux", Application: "picot pcap", Comment: "frames received by node " + node + ", with their verdicts",
@@ -114,7 +114,7 @@ func (w *Writer) describe(d *device) pcapgo.NgInterface {
 
 // device returns the device name and endpoint name of a port or uplink. The result can be cached because a
 // port's ID is never reused. Names that are still unknown are looked up again on the next call.
-func (w *Writer) device(of fastpath.Device) *device {
+func (w *Writer) device(of ledger.Device) *device {
 	if d := w.devices[of]; d != nil {
 		if d.endpoint == "" && of.Port != 0 {
 			d.endpoint = w.names.Endpoint(of.Port)
@@ -145,7 +145,7 @@ func (w *Writer) Frames() uint64 { return w.frames }
 
 // Write adds a frame to the output, unless the output is full. Its interface is the device that received it, or for a
 // frame that picot generated the device that got it.
-func (w *Writer) Write(c *fastpath.Captured) error {
+func (w *Writer) Write(c *ledger.Captured) error {
 	if w.Full() {
 		return nil
 	}
@@ -165,12 +165,12 @@ func (w *Writer) Write(c *fastpath.Captured) error {
 }
 
 // cachedComment returns the comment of a frame, as the only element of a list.
-func (w *Writer) cachedComment(c *fastpath.Captured, from *device) []string {
+func (w *Writer) cachedComment(c *ledger.Captured, from *device) []string {
 	if s := w.names.Snapshot(); s != w.snapshot || len(w.comments) == maxComments {
 		w.snapshot = s
 		clear(w.comments)
 	}
-	key := commentKey{c.From, c.To, c.Network, c.Verdict, c.Reason, c.Reply, c.SID, c.Segments, c.SegmentLen, c.Delivered}
+	key := commentKey{c.From, c.To, c.Network, c.Verdict, c.Reason, c.Reply, c.SID, c.Segments, c.SegmentLen, c.Delivered, c.Counted}
 	comment := w.comments[key]
 	if comment == nil {
 		comment = []string{w.comment(c, from)}
@@ -182,12 +182,12 @@ func (w *Writer) cachedComment(c *fastpath.Captured, from *device) []string {
 }
 
 // isNamed reports whether the names of a device are final.
-func (w *Writer) isNamed(of fastpath.Device) bool {
+func (w *Writer) isNamed(of ledger.Device) bool {
 	return of.Port == 0 || (w.devices[of] != nil && w.devices[of].endpoint != "")
 }
 
 // comment returns a frame's verdict and its details as key=value pairs.
-func (w *Writer) comment(c *fastpath.Captured, from *device) string {
+func (w *Writer) comment(c *ledger.Captured, from *device) string {
 	var b strings.Builder
 	w.explain(c, from, func(key, value string) {
 		if value != "" {
@@ -202,8 +202,8 @@ func (w *Writer) comment(c *fastpath.Captured, from *device) string {
 
 // explain describes what happened to a captured frame as key-value pairs, such as the verdict, the port and
 // the drop reason. It passes each pair to the callback "say". A value may be empty.
-func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value string)) {
-	if c.From == (fastpath.Device{}) {
+func (w *Writer) explain(c *ledger.Captured, from *device, say func(key, value string)) {
+	if c.From == (ledger.Device{}) {
 		say("verdict", "generated")
 	} else {
 		say("verdict", c.Verdict.String())
@@ -215,7 +215,7 @@ func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value
 		say("endpoint", from.endpoint)
 	}
 	say("network", w.network(c.Network))
-	if c.To != (fastpath.Device{}) {
+	if c.To != (ledger.Device{}) {
 		to := w.device(c.To)
 		say("to", to.name)
 		say("to-endpoint", to.endpoint)
@@ -234,10 +234,13 @@ func (w *Writer) explain(c *fastpath.Captured, from *device, say func(key, value
 	if c.Delivered != 0 {
 		say("segments-sent", strconv.Itoa(c.Delivered))
 	}
+	if c.Counted != 0 {
+		say("counted", strconv.Itoa(c.Counted))
+	}
 }
 
 // policies returns the policies that isolate the port at which a frame was denied, or "" for any other frame.
-func (w *Writer) policies(c *fastpath.Captured) string {
+func (w *Writer) policies(c *ledger.Captured) string {
 	var id table.PortID
 	switch c.Reason {
 	case walk.ReasonPolicyIngress:

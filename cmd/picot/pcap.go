@@ -35,7 +35,8 @@ frame has its SRv6 header only in the capture of an uplink. A long TCP or UDP pa
 to segmentation offload is one record, as with tcpdump, except at a port that gets it in segments.
 
 A frame must match all given filters. One capture runs at a time, and ends when its reader does.
-Capturing never blocks forwarding: frames that the reader is too slow for are counted as missed.
+Capturing never blocks forwarding: frames that the reader is too slow for are counted as missed. So are
+dropped packets of which picot has no frame, such as datagrams of the UDP transport that it cannot decrypt.
 
   picot pcap | wireshark -k -i -
   picot pcap --dropped --port v-a --duration 10s -w drops.pcapng

@@ -26,7 +26,7 @@ import (
 // Help explains the output in the help of both commands.
 const Help = `A line stands for the frames of one sender with the same addresses, server port and verdict. It has
 the names that both ends had at that time, and no payload. Repeats are counted, and printed every
-10 seconds. If a sender has very many flows, one line sums up the rest.
+10 seconds. If a sender or the whole node has very many flows, one line sums up the rest.
 
 An agent remembers drops for an hour, or until it restarts. It logs other frames only with
 --follow, and not with --verdict dropped. Consumed frames appear only if --verdict or --reason
@@ -102,7 +102,11 @@ func text(f *status.Flow) string {
 			words = append(words, word)
 		}
 	}
-	add(cmp.Or(endText(f.From, f.Reason == "spoofed_mac"), "device "+f.Device))
+	if f.Others && f.Device == "" && f.From == (status.End{}) {
+		add("(other senders)")
+	} else {
+		add(cmp.Or(endText(f.From, f.Reason == "spoofed_mac"), "device "+f.Device))
+	}
 	if f.Others {
 		add("-> (other flows)")
 	} else if to := endText(f.To, f.Reason == "unknown_unicast"); to != "" {

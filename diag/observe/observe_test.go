@@ -33,8 +33,9 @@ func TestLineNamesBothEnds(t *testing.T) {
 		"node2: device udp DROPPED udp_replayed\n": func(f *status.Flow) {
 			*f = status.Flow{Node: "node2", Device: "udp", Verdict: status.Dropped, Reason: "udp_replayed"}
 		},
-		"(fd00::5) -> (other flows) TCP": func(f *status.Flow) { f.Others = true },
-		`shop/\u001b[2J;  (fd00::5)`:     func(f *status.Flow) { f.From.Pod = "\x1b[2J\n" },
+		"(other senders) -> (other flows)": func(f *status.Flow) { *f = status.Flow{Node: "node1", Others: true} },
+		"(fd00::5) -> (other flows) TCP":   func(f *status.Flow) { f.Others = true },
+		`shop/\u001b[2J;  (fd00::5)`:       func(f *status.Flow) { f.From.Pod = "\x1b[2J\n" },
 	} {
 		f := denied()
 		change(&f)

@@ -75,7 +75,7 @@ func compareWithSlice(t *testing.T, q *Queue, seed uint64) {
 		if step < 5000 && (len(want) == 0 || random.IntN(2) == 0) {
 			size := max(sizes[random.IntN(len(sizes))]+random.IntN(3)-1, 1)
 			e := entry{data: noise[random.IntN(1000):][:size]}
-			e.label = Label{time.Duration(random.Int64()), random.Uint64(), random.Uint32(), uint16(step), uint16(size), uint16(seed), step%2 == 0}
+			e.label = Label{time.Duration(random.Int64()), random.Uint64(), random.Uint32(), uint16(step), uint8(size), uint16(seed), step%2 == 0}
 			split := random.IntN(size)
 			if q.Push(e.label, [][]byte{e.data[:split], e.data[split:]}, false) {
 				want = append(want, e)

@@ -20,7 +20,7 @@ type Label struct {
 	Follows  uint64        // the number of packets that must first leave another queue
 	Record   uint32        // the packet's record in a capture
 	Ingress  uint16        // the device that the packet came from
-	Cell     uint16        // the counter of that device for a delivered packet
+	Verdict  uint8         // selects the counter of that device for a delivered packet
 	Segments uint16        // the number of segments of a packet with a virtio header; 0 for an ordinary frame
 	Fragment bool          // true for an IP fragment
 }
@@ -34,7 +34,7 @@ func putHeader(h []byte, size int, l Label) {
 	binary.NativeEndian.PutUint32(h[4:], l.Record)
 	binary.NativeEndian.PutUint64(h[8:], uint64(l.Since))
 	binary.NativeEndian.PutUint16(h[16:], l.Ingress)
-	binary.NativeEndian.PutUint16(h[18:], l.Cell)
+	h[18] = l.Verdict
 	binary.NativeEndian.PutUint16(h[20:], l.Segments)
 	binary.NativeEndian.PutUint64(h[24:], l.Follows)
 	h[22] = 0
@@ -194,7 +194,7 @@ func (c *Cursor) Label() Label {
 		Since:    time.Duration(binary.NativeEndian.Uint64(h[8:])),
 		Follows:  binary.NativeEndian.Uint64(h[24:]),
 		Ingress:  binary.NativeEndian.Uint16(h[16:]),
-		Cell:     binary.NativeEndian.Uint16(h[18:]),
+		Verdict:  h[18],
 		Segments: binary.NativeEndian.Uint16(h[20:]),
 		Fragment: h[22] != 0,
 	}

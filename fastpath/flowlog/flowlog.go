@@ -5,13 +5,15 @@
 //
 // A Log reports the first frame of a flow at once, so that the agent can look up the names of its ends while they
 // exist. It only counts the following frames, and reports that count within a second. Then it starts again. Each
-// sender has its own limit of flows in each Log, so a busy sender hides no other.
+// sender has its own limit of flows in each Log, so a busy sender hides no other. A Log that is full still reports
+// how many frames it has missed for each verdict and reason.
 //
 // "picot observe" cannot be built on a capture, which copies frames and has only one reader. Workers always report
 // drops, but other frames only while the command follows them.
 package flowlog
 
 import (
+	"math"
 	"time"
 
 	"picot.dev/picot/fastpath/outbox"
@@ -21,8 +23,9 @@ import (
 )
 
 const (
-	// period is how long a Log counts the frames of a flow before it reports them.
-	period = int64(time.Second)
+	// Period is how long a Log counts the frames of a flow before it reports them.
+	Period = time.Second
+	period = int64(Period)
 	// maxSlots is the number of flows that a Log counts in one period.
 	maxSlots = 2048
 	// A sender may have maxFlows flows in a period. Beyond that, each reason gets only one flow and one sum of the
@@ -40,6 +43,11 @@ type Sender struct {
 	Node    table.NodeIndex
 	Uplink  uint8 // the number of the uplink, set if Port is 0
 }
+
+// IsUnknown reports whether s stands for all senders of the frames that a Log has missed.
+func (s Sender) IsUnknown() bool { return s.Uplink == unknownUplink }
+
+const unknownUplink = math.MaxUint8
 
 // Key is equal for all frames of a flow.
 type Key struct {
@@ -78,6 +86,9 @@ type Log struct {
 	slots     []slot
 	// senders is a hash table with linear probing. It holds the newest slot of each sender, counted from 1.
 	senders [2 * maxSlots]uint16
+	// missed counts the frames that got no slot or no report: by verdict if they have no reason, and otherwise by reason.
+	missed    [int(walk.NumVerdicts) + int(walk.NumReasons)]uint32
+	hasMissed bool
 }
 
 // New returns an empty Log. All Logs with the same reader must have different numbers.
@@ -109,6 +120,7 @@ func (l *Log) Add(k *Key, frames int, now int64) {
 		sum.frames += uint32(frames)
 		sum.time = now
 	case !l.hasRoom(owned):
+		l.miss(k, uint32(frames))
 	case owned < maxFlows || !hasReason:
 		l.open(head, k, frames, now)
 	default:
@@ -141,6 +153,7 @@ func (l *Log) hasRoom(owned int) bool {
 // open reports the first frames of a flow, and gives the flow a slot.
 func (l *Log) open(head *uint16, k *Key, frames int, now int64) {
 	if !l.Reports.Put(Report{Key: *k, Time: now, Frames: uint32(frames), Slot: l.firstSlot + uint32(len(l.slots))}) {
+		l.miss(k, uint32(frames))
 		return
 	}
 	if len(l.slots) == 0 {
@@ -150,16 +163,52 @@ func (l *Log) open(head *uint16, k *Key, frames int, now int64) {
 	*head = uint16(len(l.slots))
 }
 
-// Tick reports the counted frames and empties the Log, if the period has ended. The worker must call it regularly.
-func (l *Log) Tick(now int64) {
-	if len(l.slots) == 0 || now < l.until {
-		return
+// miss counts frames that no report names.
+func (l *Log) miss(k *Key, frames uint32) {
+	i := int(k.Verdict)
+	if k.Reason != walk.ReasonNone {
+		i = int(walk.NumVerdicts) + int(k.Reason)
 	}
+	l.missed[i] += frames
+	l.hasMissed = true
+}
+
+// Tick calls Flush if the period has ended. The worker must call it regularly.
+func (l *Log) Tick(now int64) {
+	if (len(l.slots) > 0 || l.hasMissed) && now >= l.until {
+		l.Flush(now)
+	}
+}
+
+// Flush reports the counted frames, and empties the Log.
+func (l *Log) Flush(now int64) {
 	for i := range l.slots {
-		if s := &l.slots[i]; s.frames > 0 {
-			l.Reports.Put(Report{Key: s.key, Time: s.time, Frames: s.frames, Slot: l.firstSlot + uint32(i), Repeat: true})
+		s := &l.slots[i]
+		if s.frames > 0 && !l.Reports.Put(Report{Key: s.key, Time: s.time, Frames: s.frames, Slot: l.firstSlot + uint32(i), Repeat: true}) {
+			l.miss(&s.key, s.frames)
 		}
 	}
 	l.slots = l.slots[:0]
 	clear(l.senders[:])
+	if l.hasMissed {
+		l.reportMissed(now)
+	}
+}
+
+// reportMissed reports the missed frames. Those for which the queue has no room wait for the next period.
+func (l *Log) reportMissed(now int64) {
+	l.hasMissed = false
+	l.until = now + period
+	for i, frames := range &l.missed {
+		k := Key{Sender: Sender{Uplink: unknownUplink}, Verdict: walk.Verdict(i), Others: true}
+		if reason := i - int(walk.NumVerdicts); reason >= 0 {
+			k.Reason = walk.DropReason(reason)
+			k.Verdict = k.Reason.Verdict()
+		}
+		if frames == 0 || l.Reports.Put(Report{Key: k, Time: now, Frames: frames, Slot: l.firstSlot}) {
+			l.missed[i] = 0
+		} else {
+			l.hasMissed = true
+		}
+	}
 }

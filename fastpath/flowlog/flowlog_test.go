@@ -179,3 +179,31 @@ func TestSendersWithOneHashStayApart(t *testing.T) {
 		t.Errorf("got %+v, want the other sender's flow", got)
 	}
 }
+
+// With a late reader, the queue is full too.
+func TestFullLogReportsHowManyFramesItHasMissed(t *testing.T) {
+	const senders, periods = 3 * maxSlots, 3
+	l := New(0)
+	now := int64(0)
+	for range periods {
+		for sender := range senders {
+			l.Add(keyOf(sender, 22, walk.ReasonPolicyIngress), 1, now)
+			l.Add(keyOf(sender, 22, walk.ReasonPolicyIngress), 2, now)
+		}
+		now += period
+		l.Tick(now)
+	}
+	reports := l.Reports.Take()
+	l.Tick(now + period)
+	var named, missed uint32
+	for _, r := range append(reports, l.Reports.Take()...) {
+		if r.Sender.IsUnknown() && r.Others && r.Reason == walk.ReasonPolicyIngress {
+			missed += r.Frames
+		} else {
+			named += r.Frames
+		}
+	}
+	if missed == 0 || named+missed != 3*senders*periods {
+		t.Errorf("%d frames are named and %d missed, want %d together", named, missed, 3*senders*periods)
+	}
+}

@@ -22,6 +22,7 @@ import (
 	"picot.dev/picot/agent/capture"
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/model"
@@ -69,9 +70,9 @@ type Server struct {
 
 // capturing is the state of a running capture.
 type capturing struct {
-	*fastpath.Capture
+	*ledger.Capture
 	request capture.Request
-	device  fastpath.Device // the device to capture; the zero value means all devices
+	device  ledger.Device // the device to capture; the zero value means all devices
 	since   time.Time
 	stop    chan struct{}
 
@@ -161,17 +162,17 @@ func (s *Server) startCapture(ctx context.Context, r capture.Request) (*capturin
 }
 
 // deviceOf returns the port with the given device or endpoint name, or the transport's uplink with that name.
-func (s *Server) deviceOf(name string) (fastpath.Device, bool) {
+func (s *Server) deviceOf(name string) (ledger.Device, bool) {
 	for device, p := range s.Node.Ports() {
 		if p.ID != 0 && (device == name || p.Endpoint.String() == name) {
-			return fastpath.PortDevice(p.ID), true
+			return ledger.PortDevice(p.ID), true
 		}
 	}
 	if s.Transport == model.UDP {
-		return fastpath.UplinkDevice(s.Engine.UDPUplink()), name == status.UDPUplink
+		return ledger.UplinkDevice(s.Engine.UDPUplink()), name == status.UDPUplink
 	}
 	i := slices.Index(s.Node.UplinkNames(), name)
-	return fastpath.UplinkDevice(i), i >= 0
+	return ledger.UplinkDevice(i), i >= 0
 }
 
 // whyNoDevice explains why deviceOf has refused a name, and what to use instead.
@@ -225,8 +226,8 @@ func (c *capturing) serve(ctx context.Context, w http.ResponseWriter) (why strin
 	h.Set("Trailer", status.CaptureEnd+", "+status.CaptureFrames+", "+status.CaptureMissed)
 	out := &deadlineWriter{w, http.NewResponseController(w)}
 	first := c.device
-	if first == (fastpath.Device{}) {
-		first = fastpath.UplinkDevice(0)
+	if first == (ledger.Device{}) {
+		first = ledger.UplinkDevice(0)
 	}
 	file, err := capture.NewWriter(out, c.request, c, c.server.NodeName, first)
 	if err == nil {
@@ -298,7 +299,7 @@ func (c *capturing) copy(ctx context.Context, file *capture.Writer, out *deadlin
 }
 
 func (c *capturing) drain(file *capture.Writer) (err error) {
-	c.Drain(func(r *fastpath.Captured) {
+	c.Drain(func(r *ledger.Captured) {
 		if err == nil {
 			err = file.Write(r)
 		}

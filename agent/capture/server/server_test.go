@@ -15,6 +15,7 @@ import (
 	"picot.dev/picot/agent/capture"
 	"picot.dev/picot/agent/node/ports"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/model"
@@ -153,7 +154,7 @@ func TestCaptureHasOnlyTheRequestedNetworkOrPort(t *testing.T) {
 		}
 		c.end()
 		var got []table.PortID
-		c.Drain(func(f *fastpath.Captured) { got = append(got, f.From.Port) })
+		c.Drain(func(f *ledger.Captured) { got = append(got, f.From.Port) })
 		if !slices.Equal(got, []table.PortID{n.PortC}) {
 			t.Errorf("%+v: captured the ports %v, want only %v", r, got, n.PortC)
 		}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"picot.dev/picot/agent/node/tables"
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
@@ -73,7 +73,7 @@ func (s *suspect) add(now time.Time, r walk.Refusal) {
 }
 
 // judge updates the finding from the port's current settings and counters.
-func (s *suspect) judge(now time.Time, p *table.Port, n *table.NetworkView, c *fastpath.Counters) {
+func (s *suspect) judge(now time.Time, p *table.Port, n *table.NetworkView, c *ledger.Counters) {
 	forwarded := c.Verdicts[walk.Local] + c.Verdicts[walk.Remote]
 	passed := forwarded + c.Verdicts[walk.Answered]
 	// An administrator may have applied the remedy. A dormant port has no guest that could be blocked.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/finding"
@@ -32,7 +32,7 @@ func networkWithAPrefix() *table.NetworkView {
 // the target of a migration.
 func play(script string) string {
 	var port table.Port
-	var counters fastpath.Counters
+	var counters ledger.Counters
 	var states strings.Builder
 	s, now := suspect{wait: firstWait}, time.Now()
 	for _, step := range script {
@@ -95,7 +95,7 @@ func TestWorkloadCannotChangeItsReadinessOften(t *testing.T) {
 }
 
 func TestWorkloadCannotChangeItsFindingOften(t *testing.T) {
-	var counters fastpath.Counters
+	var counters ledger.Counters
 	s := suspect{wait: firstWait}
 	now := time.Now()
 	texts := map[string]bool{}

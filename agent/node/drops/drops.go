@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 )
@@ -31,9 +31,9 @@ const (
 )
 
 // reading holds the values of the frame counters of all devices.
-type reading map[fastpath.Device]counts
+type reading map[ledger.Device]counts
 
-func (r reading) add(device fastpath.Device, key int, n uint64) {
+func (r reading) add(device ledger.Device, key int, n uint64) {
 	if n == 0 {
 		return
 	}
@@ -130,17 +130,17 @@ func (m *Manager) dropCounters() reading {
 	all := reading{}
 	for p := range m.ports.Attached() {
 		if p.ID != 0 {
-			all.count(fastpath.PortDevice(p.ID), m.engine.Counters(p.ID.Index()))
-			all.add(fastpath.PortDevice(p.ID), lostToSlowness, m.engine.LostToSlowness(p.ID.Index()))
+			all.count(ledger.PortDevice(p.ID), m.engine.Counters(p.ID.Index()))
+			all.add(ledger.PortDevice(p.ID), lostToSlowness, m.engine.LostToSlowness(p.ID.Index()))
 		}
 	}
 	for i := range m.engine.UDPUplink() + 1 {
-		all.count(fastpath.UplinkDevice(i), m.engine.UplinkCounters(i))
+		all.count(ledger.UplinkDevice(i), m.engine.UplinkCounters(i))
 	}
 	return all
 }
 
-func (r reading) count(device fastpath.Device, c fastpath.Counters) {
+func (r reading) count(device ledger.Device, c ledger.Counters) {
 	r.add(device, forwarded, c.Verdicts[walk.Local]+c.Verdicts[walk.Remote])
 	r.add(device, delivered, c.TX-min(c.TX, c.Verdicts[walk.Answered]+c.Errors))
 	for reason, n := range c.Drops {
@@ -153,16 +153,16 @@ func (r reading) count(device fastpath.Device, c fastpath.Counters) {
 // LastMinute returns the frame counts of the last minute for each active port and uplink, sorted by device
 // name. It also returns the total of the drops, including drops on ports that no longer exist.
 func (m *Manager) LastMinute() (list []status.Recent, dropped uint64) {
-	names := map[fastpath.Device]status.Recent{}
+	names := map[ledger.Device]status.Recent{}
 	for p := range m.ports.Attached() {
 		if p.ID != 0 {
-			names[fastpath.PortDevice(p.ID)] = status.Recent{Device: p.Device, Endpoint: p.Endpoint.String()}
+			names[ledger.PortDevice(p.ID)] = status.Recent{Device: p.Device, Endpoint: p.Endpoint.String()}
 		}
 	}
 	for i, name := range m.tables.Uplinks() {
-		names[fastpath.UplinkDevice(i)] = status.Recent{Device: name}
+		names[ledger.UplinkDevice(i)] = status.Recent{Device: name}
 	}
-	names[fastpath.UplinkDevice(m.engine.UDPUplink())] = status.Recent{Device: status.UDPUplink}
+	names[ledger.UplinkDevice(m.engine.UDPUplink())] = status.Recent{Device: status.UDPUplink}
 	for device, c := range m.recent.lastMinute(m.dropCounters()) {
 		x, known := names[device]
 		x.Forwarded = c[forwarded]

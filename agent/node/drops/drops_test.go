@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 )
 
 func TestDropsCountForOneMinute(t *testing.T) {
-	a := fastpath.UplinkDevice(0)
-	b := fastpath.PortDevice(table.NewPortID(1, 1))
-	type counters = map[fastpath.Device]uint64
+	a := ledger.UplinkDevice(0)
+	b := ledger.PortDevice(table.NewPortID(1, 1))
+	type counters = map[ledger.Device]uint64
 	var d recentDrops
 	for _, c := range []struct {
 		name     string
@@ -46,10 +46,10 @@ func TestDropsCountForOneMinute(t *testing.T) {
 
 func TestExpectedDropsAreLeftOut(t *testing.T) {
 	for _, r := range walk.Reasons() {
-		var c fastpath.Counters
+		var c ledger.Counters
 		c.Drops[r] = 1
 		got := reading{}
-		got.count(fastpath.UplinkDevice(0), c)
+		got.count(ledger.UplinkDevice(0), c)
 		if counted := len(got) > 0; counted == (r.Info().Severity == walk.Expected) {
 			t.Errorf("the drop reason %v is counted: %t, want the opposite", r, counted)
 		}
@@ -60,10 +60,10 @@ func TestHistoryHasTheLastFiveMinutes(t *testing.T) {
 	var d recentDrops
 	read := func(second uint64) {
 		totals := reading{}
-		totals.add(fastpath.UplinkDevice(0), forwarded, 1000+10*second)
-		totals.add(fastpath.UplinkDevice(1), forwarded, second)
-		totals.add(fastpath.UplinkDevice(1), delivered, 7*second)
-		totals.add(fastpath.UplinkDevice(1), int(walk.ReasonSpoofedIP), 2*second)
+		totals.add(ledger.UplinkDevice(0), forwarded, 1000+10*second)
+		totals.add(ledger.UplinkDevice(1), forwarded, second)
+		totals.add(ledger.UplinkDevice(1), delivered, 7*second)
+		totals.add(ledger.UplinkDevice(1), int(walk.ReasonSpoofedIP), 2*second)
 		d.read(time.Unix(int64(second), 0), func() reading { return totals })
 	}
 	read(1)

@@ -8,7 +8,7 @@ import (
 
 	"picot.dev/picot/agent/kernel/linkmon"
 	"picot.dev/picot/agent/node/manager"
-	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -16,9 +16,9 @@ import (
 )
 
 // guestPort counts the frames of a VM's port.
-type guestPort struct{ counters fastpath.Counters }
+type guestPort struct{ counters ledger.Counters }
 
-func (g *guestPort) Counters(int) fastpath.Counters { return g.counters }
+func (g *guestPort) Counters(int) ledger.Counters { return g.counters }
 
 func TestAVMsMACsWaitForItsGuestUnlessTheLinkHasChanged(t *testing.T) {
 	own := packet.MAC{2, 0, 0, 0, 0, 1}

@@ -12,6 +12,7 @@ import (
 	"picot.dev/picot/agent/kernel/routes"
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/fastpath/esp"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/outbox"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/model"
@@ -104,7 +105,7 @@ type Sender interface {
 
 // Meter is the part of [fastpath.Engine] that counts the frames of a local port.
 type Meter interface {
-	Counters(port int) fastpath.Counters
+	Counters(port int) ledger.Counters
 }
 
 // Prober is the part of [fastpath.Engine] that sends probes and receives their answers.

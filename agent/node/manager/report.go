@@ -5,12 +5,13 @@ package manager
 import (
 	"picot.dev/picot/agent/kernel/device"
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/control/status"
 )
 
 // Traffic converts the counters of a port or uplink for the status.
-func Traffic(c fastpath.Counters) status.Traffic {
+func Traffic(c ledger.Counters) status.Traffic {
 	t := status.Traffic{
 		RX: c.RX, RXBytes: c.RXBytes, TX: c.TX, TXBytes: c.TXBytes, TXBusy: c.TXBusy, TXMerged: c.TXMerged,
 		Local: c.Verdicts[walk.Local], Remote: c.Verdicts[walk.Remote],

@@ -76,6 +76,9 @@ func (n *names) flowOf(k *flowlog.Key) status.Flow {
 	if k.Reason != walk.ReasonNone {
 		f.Reason = k.Reason.String()
 	}
+	if k.Sender.IsUnknown() {
+		return asOthers(&f)
+	}
 	network := &model.Network{}
 	if i, ok := s.NetworkByID(k.Sender.Network); ok {
 		network = &s.Networks[i].Network

@@ -43,7 +43,8 @@ type Flow struct {
 	Protocol string `json:"protocol,omitempty"`
 	From     End    `json:"from"`
 	To       End    `json:"to"`
-	// Others is true if the sender had too many flows to list. The Flow then sums them up, and has no addresses.
+	// Others is true if the sender had too many flows to list. The Flow then sums them up, and has no addresses. If
+	// the whole node had too many, it has no sender either.
 	Others bool `json:"others,omitempty"`
 }
 

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package fastpath
+package ledger
 
 import (
 	"cmp"
@@ -8,12 +8,14 @@ import (
 	"sync/atomic"
 
 	"picot.dev/picot/fastpath/offload"
+	"picot.dev/picot/fastpath/srv6"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/internal/packet"
 	"picot.dev/picot/internal/spsc"
 )
 
-// This file manages a worker's capture records. worker_capture.go decides which frames get one.
+// This file manages a worker's capture records. capture_received.go and capture_sent.go decide which frames get one.
 
 // record holds one captured frame. Each record has one block of the capture's memory, so a longer frame continues in a
 // chain of further records, which have only the fields next and owner.
@@ -34,20 +36,23 @@ type record struct {
 	// holds counts them. The worker that releases the last hold completes the record.
 	holds    atomic.Int32
 	lost     atomic.Int32  // how many of those frames were dropped
-	lostWith atomic.Uint32 // the drop reason of the latest one
+	lostWith atomic.Uint32 // the drop reason of the first one
+	// lostOtherwise counts those of them with another reason. A record has only one, so the capture has missed these.
+	lostOtherwise atomic.Int32
 }
 
-// A token identifies the record of a frame that is being sent. Its low 23 bits hold the record's number, and its high 8
+// A token identifies the record of a frame that is being sent. Its low 22 bits hold the record's number, and its high 8
 // bits, which are never all 0, tell which capture the record belongs to. A token without a number means that the
 // capture has already dealt with the frame. The token 0 means that it has not.
 //
 // If no record was free for a frame that matches only if sending it fails, its token has the bit tokenUndecided, and in
-// place of a number the row for which the miss is then counted.
+// place of a number the row for which the miss is then counted. A token with the bit tokenShared has no hold of its own.
 type token = uint32
 
 const (
 	tokenShift     = 24
-	tokenUndecided = 1 << (tokenShift - 1)
+	tokenShared    = 1 << (tokenShift - 1)
+	tokenUndecided = 1 << (tokenShift - 2)
 	tokenSlot      = tokenUndecided - 1
 	maxTokens      = 1<<(32-tokenShift) - 1
 )
@@ -63,14 +68,10 @@ type workerCapture struct {
 	returned *spsc.Ring[capSlot]
 	// finished is the ring through which this worker passes the records that it has completed to Capture.Drain.
 	finished *spsc.Ring[capSlot]
-	// missed counts, for each device, the frames that could not be captured because no record was free. Any goroutine
-	// may read the counts.
-	missed []atomic.Uint64
 
-	received [batch]receivedFrame
+	received [table.Batch]receivedFrame
 	whole    receivedPacket
 	repeats  bool     // true while the worker forwards further copies of a frame that the capture has already seen
-	scratch  []byte   // room for the longest frame
 	pieces   [][]byte // scratch space for the buffers of one frame
 }
 
@@ -153,7 +154,7 @@ func (c *workerCapture) discard(slot capSlot) {
 func (c *workerCapture) describe(slot capSlot, row int, frame *Captured) token {
 	if slot == 0 {
 		if c.capture.wantsVerdict(frame) {
-			c.missed[row].Add(1)
+			c.capture.missed[row].Add(1)
 		} else if frame.Reason == walk.ReasonNone {
 			return c.capture.token | tokenUndecided | token(row)
 		}
@@ -170,40 +171,44 @@ func (c *workerCapture) describe(slot capSlot, row int, frame *Captured) token {
 
 // recordOf returns the record of a token, or nil if it has none in this capture.
 func (c *workerCapture) recordOf(t token) *record {
-	if t&^tokenSlot != c.capture.token || t&tokenSlot == 0 {
+	if t&^(tokenSlot|tokenShared) != c.capture.token || t&tokenSlot == 0 {
 		return nil
 	}
 	return c.capture.record(t & tokenSlot)
 }
 
-// lose notes that frames of a record were dropped after the walk.
+// lose notes that frames of a record were dropped after the walk, unless the reason is none.
 func (c *workerCapture) lose(t token, reason walk.DropReason, frames int) {
 	if reason == walk.ReasonNone {
 		return
 	}
-	if r := c.recordOf(t); r != nil {
-		r.lost.Add(int32(frames))
-		r.lostWith.Store(uint32(reason))
+	wanted := c.capture.wantsVerdict(&Captured{Verdict: walk.Dropped, Reason: reason})
+	r := c.recordOf(t)
+	if r == nil {
+		if undecided := t&^(tokenSlot|tokenShared) == c.capture.token|tokenUndecided; undecided && wanted {
+			c.capture.missed[t&tokenSlot].Add(uint64(frames))
+		}
 		return
 	}
-	undecided := t&^tokenSlot == c.capture.token|tokenUndecided
-	if undecided && c.capture.wantsVerdict(&Captured{Verdict: walk.Dropped, Reason: reason}) {
-		c.missed[t&tokenSlot].Add(uint64(frames))
+	r.lost.Add(int32(frames))
+	if !r.lostWith.CompareAndSwap(0, uint32(reason)) && r.lostWith.Load() != uint32(reason) {
+		r.lostOtherwise.Add(int32(frames))
+		if wanted {
+			c.capture.missed[r.row].Add(uint64(frames))
+		}
 	}
 }
 
-// release gives up one hold of a record, for a frame that was sent or was dropped for the given reason. The last hold
-// completes the record.
-func (c *workerCapture) release(t token, reason walk.DropReason) {
-	c.lose(t, reason, 1)
+// release gives up the hold of a token, if it has one. The last hold completes the record.
+func (c *workerCapture) release(t token) {
 	r := c.recordOf(t)
-	if r == nil || r.holds.Add(-1) > 0 {
+	if r == nil || t&tokenShared != 0 || r.holds.Add(-1) > 0 {
 		return
 	}
 	r.applyLosses()
 	wanted := c.capture.wantsVerdict(&r.Captured)
 	if wanted && r.missed {
-		c.missed[r.row].Add(1)
+		c.capture.missed[r.row].Add(1)
 	}
 	r.hidden = !wanted || r.missed
 	if r.hidden && r.owner == c.id {
@@ -225,8 +230,9 @@ func (r *record) applyLosses() {
 	}
 	r.Verdict = walk.Dropped
 	r.Reason = walk.DropReason(r.lostWith.Load())
-	if lost < r.Segments {
-		r.Delivered = r.Segments - lost
+	r.Delivered = max(r.Segments-lost, 0)
+	if counted := lost - int(r.lostOtherwise.Load()); counted != r.Frames() {
+		r.Counted = counted
 	}
 }
 
@@ -251,7 +257,7 @@ func (r *record) show(snaplen int, f func(*Captured)) int {
 	for i := range p.Count() {
 		datagram.Len = len(outer) + p.Len(i)
 		datagram.Data = room[:datagram.Len]
-		putOuter(datagram.Data, outer)
+		srv6.PutOuter(datagram.Data, outer)
 		p.Cut(i, datagram.Data[len(outer):])
 		f(&datagram)
 	}
@@ -268,7 +274,7 @@ func (r *record) limit(snaplen int) int {
 
 // runSegments returns the record's packet if it is a complete run with one verdict. Otherwise it returns nil.
 func (r *record) runSegments() *offload.Packet {
-	if !r.run || r.Delivered > 0 || len(r.Data) < r.Len {
+	if !r.run || r.Delivered > 0 || r.Counted > 0 || len(r.Data) < r.Len {
 		return nil
 	}
 	p := new(offload.Packet)
@@ -282,7 +288,7 @@ func (r *record) runSegments() *offload.Packet {
 // Otherwise it returns nil.
 func (r *record) tunnelDatagrams() *offload.Packet {
 	var l packet.Layout
-	if r.Segments < 2 || r.Delivered > 0 || !packet.Parse(r.Data, &l) || l.Proto != packet.ProtoUDP {
+	if r.Segments < 2 || r.Delivered > 0 || r.Counted > 0 || !packet.Parse(r.Data, &l) || l.Proto != packet.ProtoUDP {
 		return nil
 	}
 	p := new(offload.Packet)
