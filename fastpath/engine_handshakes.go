@@ -25,6 +25,7 @@ type outsideWorkers struct {
 	receiver *udp.Receiver
 	messages *outbox.Box[esp.Message]
 	flows    *flowlog.Log
+	logged   *ledger.Counters // the counters whose drops are in flows
 
 	stopfd  int           // an eventfd that ends the goroutine
 	stopped chan struct{} // the goroutine closes it; nil while there is no goroutine
@@ -49,15 +50,17 @@ func (e *Engine) startHandshakes() {
 	}
 	stopped := make(chan struct{})
 	o.stopped = stopped
-	logged := e.outsideCounters()
+	if o.logged == nil {
+		o.logged = new(e.outsideCounters()) // after a takeover, the filter has the counts of the previous agent
+	}
 	go func() {
 		defer close(stopped)
-		defer e.logOutsideDrops(&logged)
+		defer e.logOutsideDrops()
 		var opener esp.Receiver
 		for loggedAt := time.Now(); fds[0].Revents == 0; {
 			// The kernel reports no datagram that it drops, so only its counters tell about them.
 			if time.Since(loggedAt) >= flowlog.Period {
-				e.logOutsideDrops(&logged)
+				e.logOutsideDrops()
 				loggedAt = time.Now()
 			}
 			_, _ = unix.Poll(fds, int(flowlog.Period.Milliseconds())) // after a signal, the loop polls again
@@ -128,9 +131,9 @@ func (e *Engine) newOutsideDrops(last *ledger.Counters) map[walk.DropReason]uint
 }
 
 // logOutsideDrops reports the result of newOutsideDrops as flows without addresses.
-func (e *Engine) logOutsideDrops(last *ledger.Counters) {
+func (e *Engine) logOutsideDrops() {
 	flows, now := e.outside.flows, e.clock()
-	for reason, datagrams := range e.newOutsideDrops(last) {
+	for reason, datagrams := range e.newOutsideDrops(e.outside.logged) {
 		flows.Add(&flowlog.Key{Sender: flowlog.Sender{Uplink: uint8(e.UDPUplink())}, Reason: reason}, int(datagrams), now)
 	}
 	flows.Flush(now)

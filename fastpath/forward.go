@@ -72,7 +72,7 @@ func (w *worker) emit(k *sock, f *walk.Frame, src xsk.Desc) {
 		}
 	case f.Next == walk.Back && k.uplink < 0:
 		reason = w.queueOn(w.byPort[k.port], k, f, src)
-	default:
+	default: // the caller has already turned a frame for a group into copies
 		uplink := egressUplink(k, f)
 		if sender := w.eng.uplinkSender(uplink, w.id); sender == w.id {
 			reason = w.queueOn(w.uplinkSock(uplink), k, f, src)

@@ -213,10 +213,11 @@ func (w *worker) popFront(k *sock) {
 func (w *worker) dropFront(k *sock, reason walk.DropReason) {
 	front := k.backlog.Front()
 	l := front.Label()
-	lost := ledger.Packet{Pieces: front.AppendPieces(w.queues.pieces[:0]), Segments: int(l.Segments), Gone: k.cutFrom}
+	lost := ledger.Packet{Pieces: front.AppendPieces(w.queues.pieces[:0]), Segments: int(l.Segments)}
 	if p := &w.packets.whole; l.Segments > 0 && p.AcceptPieces(withoutVirtioHeader(lost.Pieces), lost.Pieces) == offload.Segments {
-		lost.SegmentLen = p.Len(0)
+		lost = w.ledger.Whole(p)
 	}
+	lost.Gone = k.cutFrom
 	w.ledger.LostQueued(entryOf(l), w.ledger.DeviceAt(k.port), lost, reason)
 	if reason == walk.ReasonReceiverCost {
 		w.noteOverload(k, lost.Frames())

@@ -261,7 +261,7 @@ func TestCaptureLosesNoRecord(t *testing.T) {
 	counted := r.accounted(r.PortA, uint64(65*packets))
 	r.Audit()
 	shown := c.Drain(func(*ledger.Captured) {})
-	if missed := int(missedOf(c)); shown+missed < packets || shown == packets || counted.Verdicts[walk.Dropped] == 0 {
+	if missed := int(missedOf(c)); shown*65+missed < packets*65 || shown == packets || counted.Verdicts[walk.Dropped] == 0 {
 		t.Errorf("of %d packets, %d are shown and %d missed; the verdicts are %v", packets, shown, missed, counted.Verdicts)
 	}
 	for range recordsEach {

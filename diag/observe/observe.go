@@ -34,6 +34,7 @@ asks for them.
 
 The filters --mac, --ip, --protocol and --l4-port compare the values of a line. So --l4-port must
 be the server's port, and no such filter matches the line that sums up a sender's other flows.
+The line for a node's other senders is filtered only by verdict and reason.
 
 With -o json each flow is one line, and with -o yaml one document.`
 
@@ -102,7 +103,7 @@ func text(f *status.Flow) string {
 			words = append(words, word)
 		}
 	}
-	if f.Others && f.Device == "" && f.From == (status.End{}) {
+	if f.HasUnknownSenders() {
 		add("(other senders)")
 	} else {
 		add(cmp.Or(endText(f.From, f.Reason == "spoofed_mac"), "device "+f.Device))

@@ -276,10 +276,11 @@ func (c *Capture) Missed(f func(uplink bool, index int, frames uint64)) {
 	}
 }
 
-// Unseen counts dropped packets whose frames no worker had as missed, if they may have matched. network is that of a port.
+// Unseen counts dropped packets whose frames no worker had as missed, if they may have matched. network is 0 if unknown.
 // Any goroutine may call it.
 func (c *Capture) Unseen(from Device, network table.NetworkID, reason walk.DropReason, packets uint64) {
-	if reason.Verdict() == walk.Dropped && c.wantsUnread(&Captured{From: from, Network: network, Reason: reason}) {
+	frame := Captured{From: from, Network: cmp.Or(network, c.options.Network), Reason: reason}
+	if reason.Verdict() == walk.Dropped && c.wantsUnread(&frame) {
 		c.missed[from.row(c.uplinks)].Add(packets)
 	}
 }

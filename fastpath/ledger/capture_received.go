@@ -47,7 +47,7 @@ func (c *workerCapture) tick(l *Ledger) { c.now = max(c.now, l.options.Clock()) 
 
 // seesIngress reports whether the capture can show frames as the current ingress device has delivered them.
 func (c *workerCapture) seesIngress(l *Ledger) bool {
-	from := l.DeviceAt(l.Ingress())
+	from := l.DeviceAt(l.ingressRow())
 	return c.capture.seesReceived(from, l.networkOf(from))
 }
 
@@ -58,7 +58,7 @@ func (c *workerCapture) copyBatch(l *Ledger, frames []walk.Frame) {
 	if !c.seesIngress(l) {
 		return
 	}
-	fromUplink := l.DeviceAt(l.Ingress()).isUplink()
+	fromUplink := l.DeviceAt(l.ingressRow()).isUplink()
 	for i := range frames {
 		b := frames[i].Bytes()
 		in := &c.received[i]
@@ -118,7 +118,7 @@ func (c *workerCapture) begin(l *Ledger, f *walk.Frame, ofGroup bool) token {
 		c.capture.record(slot).outer = int32(outer)
 		frame.Len -= outer
 	}
-	return c.describe(slot, l.Ingress(), &frame)
+	return c.describe(slot, l.ingressRow(), &frame)
 }
 
 // clone returns an open record with the bytes of another, or 0 if there is no room.
@@ -137,7 +137,7 @@ func (c *workerCapture) clone(of capSlot, scratch []byte) capSlot {
 // describe returns the source, target and verdict of the current frame.
 func (l *Ledger) describe(f *walk.Frame) Captured {
 	frame := Captured{
-		From: l.DeviceAt(l.Ingress()), To: l.targetOf(f), Verdict: f.Verdict, Reason: f.Reason, Reply: f.SendsError(), Len: f.Len,
+		From: l.DeviceAt(l.ingressRow()), To: l.targetOf(f), Verdict: f.Verdict, Reason: f.Reason, Reply: f.SendsError(), Len: f.Len,
 	}
 	frame.Network = cmp.Or(l.networkOf(frame.To), l.networkOf(frame.From))
 	if f.Verdict == walk.Remote {
@@ -148,7 +148,7 @@ func (l *Ledger) describe(f *walk.Frame) Captured {
 
 // refused captures a packet that is lost before the walk. If the worker has no frame, the capture has missed it.
 func (c *workerCapture) refused(l *Ledger, x *loss) {
-	from := l.DeviceAt(l.Ingress())
+	from := l.DeviceAt(l.ingressRow())
 	frame := Captured{From: from, Network: l.networkOf(from), Verdict: x.reason.Verdict(), Reason: x.reason, Len: x.length()}
 	if frame.Len == 0 {
 		c.capture.Unseen(from, frame.Network, x.reason, 1)
@@ -156,7 +156,7 @@ func (c *workerCapture) refused(l *Ledger, x *loss) {
 	}
 	if c.capture.wantsUnread(&frame) && c.capture.headers.MatchesFrame(l.headersOf(&x.Packet)) {
 		c.tick(l)
-		c.recordFinal(l.Ingress(), &frame, x.Pieces)
+		c.recordFinal(l.ingressRow(), &frame, x.Pieces)
 	}
 }
 
@@ -226,7 +226,7 @@ func (c *workerCapture) beginWhole(l *Ledger, p *offload.Packet, first *walk.Fra
 		c.capture.record(slot).run = true
 		c.capture.record(slot).runOuter = uint8(outer)
 	}
-	return c.describe(slot, l.Ingress(), &frame)
+	return c.describe(slot, l.ingressRow(), &frame)
 }
 
 // fillWhole copies a packet into its record, after the worker has sent, queued or dropped it. So a packet whose verdict

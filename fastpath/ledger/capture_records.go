@@ -154,7 +154,7 @@ func (c *workerCapture) discard(slot capSlot) {
 func (c *workerCapture) describe(slot capSlot, row int, frame *Captured) token {
 	if slot == 0 {
 		if c.capture.wantsVerdict(frame) {
-			c.capture.missed[row].Add(1)
+			c.capture.missed[row].Add(uint64(frame.Frames()))
 		} else if frame.Reason == walk.ReasonNone {
 			return c.capture.token | tokenUndecided | token(row)
 		}
@@ -208,7 +208,7 @@ func (c *workerCapture) release(t token) {
 	r.applyLosses()
 	wanted := c.capture.wantsVerdict(&r.Captured)
 	if wanted && r.missed {
-		c.capture.missed[r.row].Add(1)
+		c.capture.missed[r.row].Add(uint64(r.Frames()))
 	}
 	r.hidden = !wanted || r.missed
 	if r.hidden && r.owner == c.id {

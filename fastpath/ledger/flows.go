@@ -67,8 +67,8 @@ func (l *Ledger) senderAt(row int) flowlog.Sender {
 
 // currentSender returns the sender of the current frame.
 func (l *Ledger) currentSender() flowlog.Sender {
-	s := l.senderAt(l.Ingress())
-	if l.Ingress() >= l.options.FirstUplink {
+	s := l.senderAt(l.ingressRow())
+	if l.ingressRow() >= l.options.FirstUplink {
 		s.Network, s.Node, s.Segment = l.options.Walk.SenderOf(l.index)
 	}
 	return s

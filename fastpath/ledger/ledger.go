@@ -88,8 +88,7 @@ func (l *Ledger) SetIngress(row int) {
 	}
 }
 
-// Ingress returns the row of the latest call of SetIngress.
-func (l *Ledger) Ingress() int { return int(l.ingress) }
+func (l *Ledger) ingressRow() int { return int(l.ingress) }
 
 // Device identifies a workload port or an uplink. The zero value identifies no device.
 type Device struct {
@@ -144,14 +143,14 @@ func (l *Ledger) targetOf(f *walk.Frame) Device {
 	case f.Verdict == walk.Remote:
 		return UplinkDevice(int(f.Uplink))
 	case f.Verdict == walk.Answered:
-		return l.DeviceAt(l.Ingress())
+		return l.DeviceAt(l.ingressRow())
 	}
 	return Device{}
 }
 
 // Packet is the content of a frame, or of a whole packet of segments.
 type Packet struct {
-	Pieces [][]byte // the first one has the headers
+	Pieces [][]byte // for a whole packet, the first one has all headers
 	// For a whole packet, Segments is the number of its segments, and SegmentLen is the length of the first one's frame.
 	// Gone is the number of those that have already left singly.
 	Segments, SegmentLen, Gone int
@@ -186,7 +185,7 @@ func (p *Packet) length() (n int) {
 }
 
 // headersOf returns a slice that has the headers of p, and its length: the parser compares that with the lengths in the
-// headers. The other bytes are arbitrary.
+// headers. The payload of a whole packet is arbitrary.
 func (l *Ledger) headersOf(p *Packet) []byte {
 	switch len(p.Pieces) {
 	case 0:
@@ -195,6 +194,11 @@ func (l *Ledger) headersOf(p *Packet) []byte {
 		return p.Pieces[0]
 	}
 	b := l.scratch[:min(p.length(), len(l.scratch))]
-	copy(b, p.Pieces[0])
+	at := copy(b, p.Pieces[0])
+	if p.Segments == 0 { // the headers of a long frame may continue in its next buffer
+		for _, piece := range p.Pieces[1:] {
+			at += copy(b[at:], piece)
+		}
+	}
 	return b
 }

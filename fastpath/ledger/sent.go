@@ -11,7 +11,8 @@ import (
 // This file has the calls for frames on their way to a device.
 
 // An Entry travels with a frame through the queues, also to another worker. It must end with one call of Sent, SentWhole,
-// LostQueued or Settle, on the Ledger of any worker. Its fields are exported only so that a queue can store them.
+// LostQueued or Settle, on the Ledger of any worker. Only copies for which Copied has returned false may share one.
+// Its fields are exported so that a queue can store them.
 type Entry struct {
 	Record  uint32
 	Ingress uint16 // the row of the device that has received the frame
@@ -73,7 +74,7 @@ func (l *Ledger) HandedIn() {
 
 // Sent records frames that the device with the row "to" has taken. Each descriptor has an Entry.
 func (l *Ledger) Sent(to int, descs []xsk.Desc, entries []Entry) {
-	current := l.Ingress()
+	current := l.ingressRow()
 	bytes, frames := uint64(0), uint64(0)
 	for i, e := range entries {
 		bytes += uint64(descs[i].Len)

@@ -109,3 +109,16 @@ func TestDeletedNetworkIsKnownWhileItsDropsAreRemembered(t *testing.T) {
 	m.history.add(f)
 	testkit.Must(t, m.CheckNetwork(filter))
 }
+
+func TestEveryReaderLearnsOfTheDropsThatANodeCouldNotList(t *testing.T) {
+	missed := status.Flow{Verdict: status.Dropped, Reason: "policy_ingress", Others: true, Frames: 7}
+	for query, want := range map[string]bool{"pod=web": true, "network=red&ip=10.0.0.1": true, "reason=too_big": false} {
+		values, err := url.ParseQuery(query)
+		testkit.Must(t, err)
+		filter, err := ParseFilter(values)
+		testkit.Must(t, err)
+		if got := filter.Matches(&missed); got != want {
+			t.Errorf("%s: matches %t, want %t", query, got, want)
+		}
+	}
+}

@@ -83,7 +83,13 @@ func (f *Filter) Wants(verdict string) bool {
 
 // Matches reports whether a flow matches a filter from ParseFilter.
 func (f *Filter) Matches(x *Flow) bool {
-	if !f.Wants(x.Verdict) || !f.Shared.WantsReason(x.Reason) || (f.Network != "" && f.Network != x.Network) {
+	if !f.Wants(x.Verdict) || !f.Shared.WantsReason(x.Reason) {
+		return false
+	}
+	if x.HasUnknownSenders() {
+		return true // some of its frames may have matched
+	}
+	if f.Network != "" && f.Network != x.Network {
 		return false
 	}
 	if !f.headers.MatchesFlow(filter.Protocol(x.Protocol), x.From.addresses(), x.To.addresses()) {

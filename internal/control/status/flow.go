@@ -48,6 +48,9 @@ type Flow struct {
 	Others bool `json:"others,omitempty"`
 }
 
+// HasUnknownSenders reports whether f sums up the flows that a whole node could not list.
+func (f *Flow) HasUnknownSenders() bool { return f.Others && f.Device == "" && f.From == End{} }
+
 // End is the sender or the target of a [Flow].
 type End struct {
 	Namespace string `json:"namespace,omitempty"`
