@@ -126,7 +126,8 @@ func nodeFaultPages() []samples.Page {
 		guidePage("troubleshooting.md#a-node-is-unreachable",
 			samples.Sample{
 				Prepare: inRepository + blockUDP,
-				Shows:   `problems:\n.*NodeSilent.*\n( {4}.*\n)+\z`,
+				Shows:   `problems:\n(.*NodeSilent.*\n( {4}.*\n)+){2}\z`,
+				Varies:  activeReplica + "|" + dropsColumn,
 			},
 			samples.Sample{Prepare: inRepository + passUDP + awaitHealth, Shows: `(?s)%\n.*%\n\z`, Varies: `\d+%`},
 		),
@@ -134,6 +135,7 @@ func nodeFaultPages() []samples.Page {
 			samples.Sample{
 				Prepare: inRepository + narrowPath,
 				Shows:   `problems:\n.*UnderlayTooNarrow.*\n( {4}.*\n)+\z`,
+				Varies:  activeReplica + "|" + dropsColumn,
 			},
 			samples.Sample{Prepare: inRepository + widenPath + awaitHealth, Shows: `1 packets received`},
 		),
