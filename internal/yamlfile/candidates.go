@@ -18,7 +18,8 @@ type Candidate iter.Seq2[string, string]
 // text, because their nesting is unknown.
 func (o *Object) Own() Candidate {
 	if !o.parsed() {
-		return Unparsed(o.Text)
+		// A document that is one string, as jq prints it without -r, may hold an object.
+		return Unparsed(slices.Concat(o.Text, []byte("\n"+o.Outline.Text)))
 	}
 	return func(yield func(string, string) bool) {
 		if o.Kind == "" || yield("kind", o.Kind) { // an item of a typed list has no field for its kind

@@ -52,6 +52,11 @@ func (s *fieldScanner) scan(line string) {
 	indent := len(line) - len(strings.TrimLeft(line, " \t-"))
 	mayBeKey, strayQuote := true, false
 	for rest != "" {
+		if next, found := strings.CutPrefix(rest, `\n`); found { // echo writes a line end so without -e
+			rest = next
+			mayBeKey = true
+			continue
+		}
 		text, n := scalar(rest)
 		first := rest[0]
 		rest = rest[max(n, 1):]
@@ -92,6 +97,9 @@ func scalar(rest string) (text string, n int) {
 	quote := rest[0]
 	if quote != '"' && quote != '\'' {
 		for n < len(rest) && rest[n] > ' ' && rest[n] <= '~' && !strings.ContainsRune(`{}[],:;="'`, rune(rest[n])) {
+			if strings.HasPrefix(rest[n:], `\n`) {
+				break
+			}
 			if rest[n] == '\\' && n+1 < len(rest) {
 				n++
 			}
