@@ -234,6 +234,11 @@ func evictionFailed(err error) (none model.Fault) {
 	switch {
 	case apierrors.HasStatusCause(err, policyv1.DisruptionBudgetCause):
 		return model.Fault{Cause: fmt.Sprintf("it cannot be evicted yet: %.600v", err), Remedy: "wait, or let its PodDisruptionBudget allow a disruption"}
+	case apierrors.IsInternalError(err) && client.RefusalRemedy(err) == "":
+		// The API server gives no cause when it refuses a pod with several budgets (pkg/registry/core/pod/storage/eviction.go).
+		fault := failed(err)
+		fault.Remedy = "if several PodDisruptionBudgets select the pod, keep only one; otherwise " + fault.Remedy
+		return fault
 	case client.IgnoreOutdated(err) != nil:
 		return failed(err)
 	}

@@ -212,3 +212,13 @@ func TestControllerReplacesLabelledPodsOnce(t *testing.T) {
 		}
 	}
 }
+
+func TestPodWithTwoBudgetsGetsARemedyAboutThem(t *testing.T) {
+	t.Parallel()
+	s := server(t)
+	for _, name := range []string{"one", "two"} {
+		s.Apply(t, fmt.Sprintf(`{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: %s}, spec: {maxUnavailable: 1, selector: {}}}`, name))
+	}
+	runPod(t, s, "web", "node-a", asksForRed+ownedBy("ReplicaSet", "web"), "", true)
+	wantKept(t, startController(t, s, controller.Options{}), "if several PodDisruptionBudgets select the pod")
+}
