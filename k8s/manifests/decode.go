@@ -130,9 +130,12 @@ func (d *decoder) object(in *yamlfile.Object) (understood bool) {
 			field, value = "kind", in.Kind
 			want = model.KindPolicy + " with apiVersion " + policy.APIVersion
 		}
+		remedy := "move the object out of this directory"
+		if ours || want != v1alpha1.APIVersion { // no apiVersion would make picot read another kind
+			remedy = "write " + want + ", or " + remedy
+		}
 		d.fail(at(field), model.Problem{
-			Object: ref, Field: field, Cause: fmt.Sprintf("%q is not supported", value),
-			Remedy: "write " + want + ", or move the object out of this directory", Is: model.ErrInvalid,
+			Object: ref, Field: field, Cause: fmt.Sprintf("%q is not supported", value), Remedy: remedy, Is: model.ErrInvalid,
 		})
 		return false
 	}
