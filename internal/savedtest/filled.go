@@ -59,10 +59,19 @@ func fill(path string, v reflect.Value) {
 	case isOwnStruct(v):
 		for field, value := range v.Fields() {
 			if field.IsExported() || field.Anonymous {
-				fill(path+"."+field.Name, value)
+				fill(pathTo(path, field.Name, field), value)
 			}
 		}
 	}
+}
+
+// pathTo returns the path of a field with the given name. As in JSON, the fields of an embedded model.Fault belong to
+// the outer struct. So a struct may take its cause and remedy from that type, and still match its recordings.
+func pathTo(path, name string, field reflect.StructField) string {
+	if field.Anonymous && field.Name == "Fault" {
+		return path
+	}
+	return path + "." + name
 }
 
 func isOwnStruct(v reflect.Value) bool {

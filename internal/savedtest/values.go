@@ -74,7 +74,7 @@ func describeAt(path, field string, v reflect.Value) (all values) {
 				name += "(" + tag + ")"
 			}
 			if f.IsExported() || f.Anonymous {
-				all = append(all, describeAt(path+"."+name, field+"."+f.Name, member)...)
+				all = append(all, describeAt(pathTo(path, name, f), pathTo(field, f.Name, f), member)...)
 			}
 		}
 	default:
