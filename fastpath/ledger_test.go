@@ -84,7 +84,7 @@ func (b *books) compare() (seen []walk.DropReason) {
 		}
 	}
 	if missed := missedOf(b.capture); missed != lacking {
-		b.Errorf("the capture lacks %d frames, and says that it has missed %d", lacking, missed)
+		b.Errorf("the capture reports %d missed frames, want %d", missed, lacking)
 	}
 	return seen
 }

@@ -9,8 +9,8 @@ import (
 	"picot.dev/picot/internal/packet"
 )
 
-// This file names the flows of frames, for "picot observe". Drops are always logged. The other frames are logged only
-// while somebody watches; otherwise they cost one check per batch.
+// This file identifies the flow of a frame, for "picot observe". Drops are always logged. Logging the remaining frames slows
+// the worker, so that happens only while Options.Watchers is not 0.
 
 // FlowLogs returns the log of the drops, and that of the other frames. The worker must call Tick of each regularly.
 func (l *Ledger) FlowLogs() [2]*flowlog.Log { return [2]*flowlog.Log{l.dropped, l.passed} }

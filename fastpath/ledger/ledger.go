@@ -1,15 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package ledger records what becomes of each frame. A worker tells its [Ledger] that a frame was received, and then
-// that it was sent or lost. The Ledger writes each of these events to the counters, the flow log and a running capture
-// together, so the three agree.
+// Package ledger keeps the counters, the flow log and a running capture consistent with each other. A worker calls its
+// [Ledger] when it receives a frame, and again when the frame is sent or lost. The Ledger writes each of these events to
+// all three.
 //
 //	Received ─ the walk ─ Decided ─┬─ the walk has ended the frame
 //	                               ├─ Lost
 //	                               └─ Queued ─ an Entry travels with the frame ─┬─ Sent
 //	Refused                                                                     └─ LostQueued
 //
-// received.go, sent.go and lost.go have these calls. counters.go, flows.go and capture*.go have the three books.
+// received.go, sent.go and lost.go have these calls. counters.go, flows.go and capture*.go implement the three outputs.
 //
 // Every received frame gets exactly one walk.Verdict, and every dropped or consumed frame exactly one walk.DropReason.
 // So for each port:

@@ -26,8 +26,8 @@ func Unparsed(file []byte) Candidate {
 	}
 }
 
-// fieldScanner pairs each key with the scalar that follows it. It begins anew in each line, so that an open quote or
-// bracket hides no later field.
+// fieldScanner pairs each key with the scalar that follows it. An unclosed quote or bracket must not hide the later
+// fields, so neither has any effect beyond its own line.
 type fieldScanner struct {
 	yield   func(key, value string) bool
 	stopped bool

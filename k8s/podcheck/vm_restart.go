@@ -126,7 +126,7 @@ func (c *checker) nextCall(ctx context.Context, s *multus.Selection, card attach
 	return plainInvocation(string(card.Endpoint.Spec.Network), trunk), nil
 }
 
-// checkAssigned checks the addresses that an IPAM plugin is told to give to the interface with the record r.
+// checkAssigned checks the addresses that are requested from an IPAM plugin for the interface with the record r.
 func (c *checker) checkAssigned(in *request.Input, a *cniapi.Attachment, r *records.Record) error {
 	err := in.Admit(in.Identities[a.Interface].Reservation, a, a)
 	if err != nil || string(r.Endpoint.Spec.Network) != a.Network {

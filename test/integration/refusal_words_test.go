@@ -29,22 +29,22 @@ func TestRealServerSaysWhatPicotReadsInItsRefusals(t *testing.T) {
 	t.Parallel()
 	s := apitest.Start(t, apitest.Options{Bare: true, Quota: 4 << 20})
 	config := s.Config()
-	config.Impersonate.UserName = "nobody"
-	nobody, err := client.New(config)
+	config.Impersonate.UserName = "unprivileged"
+	unprivileged, err := client.New(config)
 	testkit.Must(t, err)
 	admin, err := client.New(s.Config()) // the transport of s.Client does not recognize a server that starts
 	testkit.Must(t, err)
 
-	err = createPodIn(nobody, "default")
+	err = createPodIn(unprivileged, "default")
 	if !client.LacksRight(err) || !strings.Contains(client.RefusalRemedy(err), "which grant this right") {
 		t.Errorf("%v is not recognized as a missing right", err)
 	}
 	wantAdmissionRecognized(t, s, admin)
-	wantStartRecognized(t, s, admin, nobody)
+	wantStartRecognized(t, s, admin, unprivileged)
 
 	s.Delete(t, "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:public-info-viewer")
 	s.Delete(t, "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/system:discovery")
-	awaitText(t, "allow this user to get the path /readyz", func() error { return createPodIn(nobody, "default") })
+	awaitText(t, "allow this user to get the path /readyz", func() error { return createPodIn(unprivileged, "default") })
 
 	blob := strings.Repeat("x", 512<<10)
 	awaitText(t, "NOSPACE", func() error {
@@ -109,7 +109,7 @@ func denyAdmission(w http.ResponseWriter, r *http.Request) {
 }
 
 // wantStartRecognized holds up a restart with an admission rule that the server cannot decode.
-func wantStartRecognized(t *testing.T, s *apitest.Server, admin, nobody *client.Client) {
+func wantStartRecognized(t *testing.T, s *apitest.Server, admin, unprivileged *client.Client) {
 	store := func(text string) {
 		s.LoadEncoded(t, "mutatingwebhookconfigurations", maps.All(map[string][]byte{"rule": []byte(text)}))
 	}
@@ -123,7 +123,7 @@ func wantStartRecognized(t *testing.T, s *apitest.Server, admin, nobody *client.
 	const starting = "the API server is starting"
 	awaitText(t, starting, func() error { return createPodIn(admin, "default") })
 	// By now the server has read its roles, so only the check informer-sync shows that it is starting.
-	if text := fmt.Sprint(createPodIn(nobody, "default")); !strings.Contains(text, starting) || strings.Contains(text, "/readyz") {
+	if text := fmt.Sprint(createPodIn(unprivileged, "default")); !strings.Contains(text, starting) || strings.Contains(text, "/readyz") {
 		t.Errorf("a request without the right got %q, want %q", text, starting)
 	}
 }

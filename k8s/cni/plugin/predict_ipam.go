@@ -17,7 +17,7 @@ import (
 )
 
 // The agent cannot run the node's IPAM plugins. So a prediction has only the addresses that the configuration or the
-// pod names. It does not say which address host-local chooses, because that depends on its earlier leases.
+// pod names. The address that host-local chooses depends on its earlier leases, and is not predicted.
 
 // A Choice lists the ranges from which host-local chooses one address.
 type Choice []Range
@@ -60,7 +60,7 @@ func (s *setup) predictIPAM(d *delegate) ([]Choice, error) {
 	return choices, nil
 }
 
-// staticResult returns the addresses and routes that the plugin static is told to return.
+// staticResult returns the addresses and routes that the plugin static would return for this configuration and request.
 func staticResult(stdin []byte, asked []string) (*current.Result, error) {
 	var conf struct {
 		IPAM struct {
