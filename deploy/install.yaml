@@ -436,7 +436,6 @@ spec:
       - operator: Exists
       # The controller taints a new node only if this pod tolerates it, which must be so before the node is ready.
       - {key: node.kubernetes.io/not-ready, operator: Exists, effect: NoSchedule}
-      - {key: startup-taint.cluster-autoscaler.kubernetes.io/picot, operator: Exists}
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:

@@ -135,7 +135,6 @@ spec:
       # A dead node gets a pod too, so that the Job reports it.
       - {key: node.kubernetes.io/unreachable, operator: Exists}
       - {key: node.kubernetes.io/not-ready, operator: Exists}
-      - {key: startup-taint.cluster-autoscaler.kubernetes.io/picot, operator: Exists}
       - operator: Exists
       affinity:
         nodeAffinity:

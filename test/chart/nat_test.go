@@ -157,7 +157,7 @@ func TestHelmEnablesNATOnlyInItsOwnNamespace(t *testing.T) {
 	withEachHelm(t, func(t *testing.T, helm string) {
 		s := newShell(t, helm, "default")
 		const enable = "helm upgrade picot deploy/chart --reuse-values --set nat.enabled=true"
-		// The values of release 0.2.0 lack nat, and --reuse-values ignores the defaults of the new chart.
+		// The values that release 0.2.0 has stored lack nat. --reuse-values keeps them in place of each later chart's defaults.
 		s.run(`cp -r deploy/chart $BIN/older
 			sed -i '/^nat:/,/^$/d' $BIN/older/values.yaml
 			helm install picot $BIN/older --set 'imagePullSecrets[0].name=registry,image.pullPolicy=Always,tolerations[0].key=l2'`)

@@ -47,8 +47,11 @@ func TestEveryPodIsGatedOrNeverPreempts(t *testing.T) {
 func TestEveryPodToleratesTheTaintOfNewNodes(t *testing.T) {
 	for _, values := range []string{"", ",tolerations=null,gateway.tolerations=null", ",tolerations[0].key=a,gateway.tolerations[0].key=a"} {
 		for _, w := range workloadsIn(t, run(t, "", "helm template deploy/chart -a picot.dev/uninstall.yaml --set "+allOptions+values)) {
-			if !slices.Contains(w.Spec.Template.Spec.Tolerations, corev1.Toleration{Key: wellknown.NewNodeTaint, Operator: corev1.TolerationOpExists}) {
-				t.Errorf("with %q, %s does not tolerate the taint", values, w.Metadata.Name)
+			list := w.Spec.Template.Spec.Tolerations
+			all := slices.Contains(list, corev1.Toleration{Operator: corev1.TolerationOpExists})
+			named := slices.Contains(list, corev1.Toleration{Key: wellknown.NewNodeTaint, Operator: corev1.TolerationOpExists})
+			if all == named {
+				t.Errorf("with %q, %s has the tolerations %v, want exactly one for the taint", values, w.Metadata.Name, list)
 			}
 		}
 	}

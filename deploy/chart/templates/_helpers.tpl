@@ -26,13 +26,17 @@ the pod also stays there, or Kubernetes would evict it every five minutes. A dea
 {key: node.kubernetes.io/not-ready, operator: Exists{{ if .Values.cni.enabled }}, effect: NoSchedule{{ end }}}
 {{- end }}
 
-{{- /*
-Lets a pod start on a new node that the controller has tainted. Every pod of picot has this toleration, even beside one
-for all taints: during an upgrade or a rollback, a controller of 0.2.0 ignores the pods that lack it.
-*/}}
+{{- /* Lets a pod start on a new node that the controller has tainted. */}}
 {{- define "picot.newNodeTaint" }}startup-taint.cluster-autoscaler.kubernetes.io/picot{{ end }}
 {{- define "picot.newNodeToleration" -}}
 {key: {{ include "picot.newNodeTaint" . }}, operator: Exists}
+{{- end }}
+
+{{- /* The list of tolerations in the argument, and the toleration for new nodes unless the list tolerates every taint. */}}
+{{- define "picot.withNewNodeToleration" -}}
+{{- $list := . | default list }}
+{{- if not (has (dict "operator" "Exists") $list) }}{{ $list = include "picot.newNodeToleration" . | fromYaml | append $list }}{{ end }}
+{{- toYaml $list }}
 {{- end }}
 
 {{- /* The scheduling gate of a DaemonSet's pod. It is empty without a surge, and if no controller could remove it. */}}

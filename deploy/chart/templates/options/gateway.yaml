@@ -62,10 +62,7 @@ spec:
       {{- include "picot.hostAccess" . | nindent 6 }}
       nodeSelector: {{- toYaml .Values.gateway.nodeSelector | nindent 8 }}
       tolerations:
-      {{- with .Values.gateway.tolerations }}
-      {{- toYaml . | nindent 6 }}
-      {{- end }}
-      - {{ include "picot.newNodeToleration" . }}
+      {{- include "picot.withNewNodeToleration" .Values.gateway.tolerations | nindent 6 }}
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
