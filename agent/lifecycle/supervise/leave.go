@@ -4,11 +4,9 @@ package supervise
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"picot.dev/picot/internal/control"
-	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/retry"
 )
 
@@ -24,8 +22,8 @@ const (
 // the agent keeps forwarding until the pod that replaces this one has taken over.
 //
 // The hook cannot know whether a successor will come. The kubelet also runs it in an uninstall, in a graceful shutdown
-// of the node, and after a failed liveness probe. So it waits for at most leaveWithin, and only while the agent is worth
-// waiting for.
+// of the node, and after a failed liveness probe. So it waits for at most leaveWithin, and not at all for an agent that
+// hangs or has been replaced.
 //
 // A sleep would delay every pod's end, and could not tell the successor that the pod is deleted. The hook does not ask the
 // API server whether a successor will come: in an uninstall it has lost that right, and a wrong answer would cost traffic.
@@ -34,15 +32,10 @@ func AwaitSuccessor(ctx context.Context, runDir string) error {
 	return awaitSuccessor(ctx, control.Leaving(runDir), func(ctx context.Context) bool { return forwards(ctx, runDir) })
 }
 
-// forwards reports whether this container's agent has the node, is live, and has not cut the node off by its takeover.
-// Other reasons to be unready, such as a failing watch, leave the traffic alone.
+// forwards reports whether this container's agent has the node, and is live.
 func forwards(ctx context.Context, runDir string) bool {
-	if ours, err := control.InOwnPIDNamespace(runDir); err != nil || !ours || ProbeAgent(ctx, runDir, "live") != nil {
-		return false
-	}
-	body, _ := control.Get(ctx, runDir, "/readyz") // an unready agent answers with an error and its findings
-	var report finding.Report
-	return json.Unmarshal(body, &report) == nil && len(report.Findings.WithCode(finding.TakeoverUnconfirmed)) == 0
+	ours, err := control.InOwnPIDNamespace(runDir)
+	return err == nil && ours && ProbeAgent(ctx, runDir, "live") == nil
 }
 
 // awaitSuccessor keeps the marker set for as long as this container's agent forwards, and for at most leaveWithin.

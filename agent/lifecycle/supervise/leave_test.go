@@ -45,23 +45,23 @@ func TestHookOfAReplacedAgentEndsAtOnce(t *testing.T) {
 	}
 }
 
-// After a rollback to a version whose standby does not watch the marker, a new agent that cuts its node off must not stay.
-func TestHookWaitsOnlyForAnAgentThatForwards(t *testing.T) {
-	for code, want := range map[finding.Code]bool{finding.APIUnreachable: true, finding.TakeoverUnconfirmed: false} {
+// An unready agent may still forward. If it does not, a standby sees the marker and takes the node back.
+func TestHookWaitsOnlyForALiveAgent(t *testing.T) {
+	for _, live := range []bool{true, false} {
 		dir := t.TempDir()
 		l, err := net.Listen("unix", control.Socket(dir))
 		testkit.Must(t, err)
 		agent := &httptest.Server{Listener: l, Config: &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			var report finding.Report
-			if r.URL.Path == "/readyz" {
-				report.Findings = finding.List{{Code: code, Severity: finding.Unready}}
+			if r.URL.Path == "/readyz" || !live {
+				report.Findings = finding.List{{Code: finding.TakeoverUnconfirmed, Severity: finding.Unready}}
 				w.WriteHeader(http.StatusServiceUnavailable)
 			}
 			_ = json.NewEncoder(w).Encode(report)
 		})}}
 		agent.Start()
-		if got := forwards(t.Context(), dir); got != want {
-			t.Errorf("with the finding %s, the hook waits: %t", code, got)
+		if got := forwards(t.Context(), dir); got != live {
+			t.Errorf("the unready agent is live: %t, and the hook waits: %t", live, got)
 		}
 		agent.Close()
 	}
