@@ -25,7 +25,7 @@ import (
 // DHCP message.
 //
 // The packet does not cross the wire uncut: that would be a new format, and one lost datagram would cost 45 segments. The
-// marks use bits of the source address that older agents do not read, so they need no new version of the wire.
+// marks use bits of the source address that a receiver may ignore.
 //
 // Tests: TestMarkedSegmentsArriveAsOnePacket, TestMarkOnUnrelatedFramesPassesNothing.
 

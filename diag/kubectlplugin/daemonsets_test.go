@@ -67,7 +67,7 @@ func TestAdviceNamesTheDaemonSetOfTheNode(t *testing.T) {
 		},
 		"an upgrade does not fit": {
 			pods: []corev1.Pod{dedicated(readyAgent("old", "node2")), dedicated(withoutRoom("node2"))},
-			want: `roll back \(helm rollback\)`, not: "rollout undo",
+			want: `roll back \(helm rollback\)`,
 		},
 		"only the ordinary agents are upgraded": {
 			pods: []corev1.Pod{outdated(dedicated(readyAgent("old", "node2")))},

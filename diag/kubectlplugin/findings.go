@@ -143,8 +143,7 @@ func (f *facts) rollout() (all finding.List) {
 		}
 		x := finding.Finding{
 			Code: finding.RolloutWaits, Object: object, Severity: finding.Problem,
-			Cause: "the rollout waits for a new agent: " + state,
-			// kubectl rollout undo can leave gated agents with a controller that does not know the gate.
+			Cause:  "the rollout waits for a new agent: " + state,
 			Remedy: "if this lasts, " + advice + ", or roll back (helm rollback)",
 		}
 		// No rollback returns a node to its former DaemonSet.

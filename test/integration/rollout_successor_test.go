@@ -153,7 +153,7 @@ func TestAgentAndGatewayBothKeepTheirRoom(t *testing.T) {
 	}
 }
 
-// In an upgrade or a rollback, the controller can have the rights of another release.
+// A refused nomination must not keep the agent from starting.
 func TestGateIsRemovedWithoutTheRightToNominate(t *testing.T) {
 	t.Parallel()
 	r, active := newNodeRig(t)
