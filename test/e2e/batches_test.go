@@ -59,6 +59,14 @@ func TestBatchesPassBetweenBuilds(t *testing.T) {
 		p.must(lab.Upload(p.a, p.b, f.of(p.b), 4<<20))
 		p.must(lab.Upload(p.b, p.a, f.of(p.a), 4<<20))
 	}
+	for from, to := range map[*lab.Pod]*lab.Pod{p.a: p.b, p.b: p.a} {
+		at := startCapture(t, to.Netns(), lab.PodDevice)
+		path := capturedPath{cluster: p.cluster, from: from, to: to, at: at, fd: packetSocket(t, from.Netns(), lab.PodDevice)}
+		defer unix.Close(path.fd)
+		p.must(unix.SetsockoptInt(path.fd, unix.SOL_PACKET, unix.PACKET_VNET_HDR, 1))
+		path.wantOnePacket(offloaded{protocol: packet.ProtoUDP, payload: 32 * 1200, size: 1200}, false)
+		at.drain(func() { at.record = func(captured) {} }) // the mixtures would fill the memory
+	}
 	p.compareMixtures(100)
 }
 

@@ -136,6 +136,7 @@ func TestNoCopyOutlivesItsPort(t *testing.T) {
 			other := cmp.Or(os.Getenv("PICOT_PREVIOUS_BUILD"), kubelab.Picot())
 			first := startAgentPod(c, c.N1, other)
 			forwards()
+			first.wantCopies(c, "the start", 2)
 
 			second := startAgentPod(c, c.N1, kubelab.Picot(), "--takeover")
 			first.wantStandby(c)
@@ -162,6 +163,7 @@ func TestNoCopyOutlivesItsPort(t *testing.T) {
 
 			third := startAgentPod(c, c.N1, other, "--takeover")
 			second.wantStandby(c)
+			third.wantCopies(c, "the second takeover", 2)
 			forwards()
 
 			// The successor's whole container dies, so the replaced agent starts again under its old supervisor.

@@ -128,7 +128,6 @@ func TestAChangedDefinitionOpensNoPodAfterAnUpgradeOrAReboot(t *testing.T) {
 			return err
 		})
 	}
-	testkit.Must(t, c.N1.TakeOver(testkit.Context(t))) // with PICOT_PREVIOUS_BUILD, the next start runs this build
 	restartWithoutCheckpoint(c, len(pods))
 	wantClosed()
 }
