@@ -43,6 +43,7 @@ var savedConstants = map[string]string{
 	"k8s/cni/replies":         "tableName",
 	"k8s/controller":          "evictionsName retiredAnnotation",
 	"k8s/controller/active":   "LeaseName findingsAnnotation",
+	"k8s/controller/nat":      "TemplateName TemplateLabel builtForAnnotation addressesName",
 	"k8s/destinations":        ".*File",
 	"k8s/lease":               ".*Annotation",
 	"k8s/router":              "egressTable tableName",

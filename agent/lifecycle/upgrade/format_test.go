@@ -51,6 +51,7 @@ func TestSavedPaths(t *testing.T) {
 		"agent":      control.Socket("/run"),
 		"controller": control.ControllerSocket("/run"),
 		"gateway":    control.GatewayDir("/run"),
+		"leaving":    string(control.Leaving("/run")),
 	})
 }
 
