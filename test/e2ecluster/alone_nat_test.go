@@ -3,13 +3,11 @@
 package e2ecluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -28,6 +26,9 @@ const (
 	lanHost, publicHost = "172.30.0.1", "198.51.100.1"
 )
 
+// kubelets are the addresses at which the nodes' kubelets listen.
+var kubelets = []string{"172.30.0.11:10250", "172.30.0.12:10250"}
+
 // natSite is a cluster with nat.enabled, in which a tenant has created examples/tenant-cloud.yaml.
 type natSite struct {
 	*tenantCluster
@@ -44,17 +45,13 @@ func TestNAT(t *testing.T) {
 	c.run(t, "kubectl create namespace picot-nat; (! "+install+" 2>&1) | grep 'it already exists'")
 	c.run(t, "kubectl delete namespace picot-nat\n"+install)
 	x := &natSite{tenantCluster: c.admitTenant(t), site: c.startSite(t)}
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(c.try(inNAT + "logs --prefix -l nat.picot.dev/network; " + inSystem + "logs -l app.kubernetes.io/name=picot-nat; " + inNAT + "events"))
-		}
-	})
+	c.explainNATFailure(t)
 	serveEcho(t, c.namespaceOf(t, "control"))
 	c.serveFileOutside(t)
 	if !t.Run("a tenant builds its cloud", x.buildsItsCloud) {
 		return
 	}
-	x.member = x.startMember(t, "member", "acme", "acme-3")
+	x.member = x.startNATMember(t, "member", "acme", "acme-3")
 	t.Run("the cluster is closed", x.clusterIsClosed)
 	t.Run("picot-nat runs no other code", x.runsNoOtherCode)
 	t.Run("equal prefixes", x.equalPrefixes)
@@ -66,6 +63,15 @@ func TestNAT(t *testing.T) {
 	t.Run("twenty Networks", x.twentyNetworks)
 	t.Run("a deleted Network", x.deletion)
 	t.Run("a power failure", x.powerFailure)
+}
+
+// explainNATFailure logs the Events of the routers, and their logs and those of picot-nat, if the test fails.
+func (c *cluster) explainNATFailure(t *testing.T) {
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(c.try(inNAT + "logs --prefix -l nat.picot.dev/network; " + inSystem + "logs -l app.kubernetes.io/name=picot-nat; " + inNAT + "events"))
+		}
+	})
 }
 
 // serveFileOutside answers each HTTP request to the machine outside with one line, until the test ends.
@@ -100,15 +106,15 @@ func natMessage(network string) string {
 	return "kubectl get pnet " + network + ` -o jsonpath='{.status.conditions[?(@.type=="NATReady")].message}'`
 }
 
-// startMember starts a pod with the default route of a Network, and takes its eth0 down.
-func (x *natSite) startMember(t *testing.T, name, namespace, network string, overrides ...string) member {
+// startNATMember starts a pod with the default route of a Network, and takes its eth0 down.
+func (c *cluster) startNATMember(t *testing.T, name, namespace, network string, overrides ...string) member {
 	t.Helper()
 	in := "kubectl -n " + namespace + " "
-	x.run(t, fmt.Sprintf(`%srun %s --image=busybox:1.35 --annotations='picot.dev/networks=[{"name": %q, "default-route": []}]' \
+	c.run(t, fmt.Sprintf(`%srun %s --image=busybox:1.35 --annotations='picot.dev/networks=[{"name": %q, "default-route": []}]' \
 		--overrides='{"spec": {"terminationGracePeriodSeconds": 0 %s}}' -- sleep 3600
 		%[1]swait --for=condition=Ready pod/%[2]s --timeout=4m`, in, name, network, strings.Join(overrides, "")))
-	m := member{name: name, network: network, namespace: x.podNamespace(t, "-n "+namespace+" "+name)}
-	x.run(t, "nsenter --net="+m.namespace+" ip link set eth0 down")
+	m := member{name: name, network: network, namespace: c.podNamespace(t, "-n "+namespace+" "+name)}
+	c.run(t, "nsenter --net="+m.namespace+" ip link set eth0 down")
 	m.dial = func(address string) (net.Conn, error) {
 		return dialFrom(m.namespace, "tcp", net.JoinHostPort(address, echoPort))
 	}
@@ -168,10 +174,9 @@ func (x *natSite) buildsItsCloud(t *testing.T) {
 
 // clusterIsClosed also runs the routers of the other examples, whose members show that each target accepts connections.
 func (x *natSite) clusterIsClosed(t *testing.T) {
-	examples := cmp.Or(os.Getenv("PICOT_PREVIOUS_SOURCE"), ".") + "/examples/"
-	files := " -f " + examples + "masquerade.yaml -f " + examples + "two-networks.yaml"
+	const files = " -f examples/masquerade.yaml -f examples/two-networks.yaml"
 	x.run(t, "kubectl apply"+files+"\n"+inRouters+"rollout status deployment --timeout=4m")
-	control := x.startMember(t, "control", "default", "office")
+	control := x.startNATMember(t, "control", "default", "office")
 	x.run(t, `for side in east west; do
 			kubectl -n picot-transit run $side --image=busybox:1.35 --annotations=picot.dev/networks=$side \
 				--overrides='{"spec": {"terminationGracePeriodSeconds": 0}}' -- sleep 3600
@@ -181,7 +186,7 @@ func (x *natSite) clusterIsClosed(t *testing.T) {
 	reaches(t, x.member, outsideAddresses[0])
 	reaches(t, control, outsideAddresses[0])
 	targets := []string{
-		"172.30.0.11:10250", "172.30.0.12:10250", "10.96.0.1:443", "10.96.0.10:53", lanHost + ":" + echoPort,
+		kubelets[0], kubelets[1], "10.96.0.1:443", "10.96.0.10:53", lanHost + ":" + echoPort,
 		x.site.clusterIPs[0] + ":" + echoPort,
 		x.run(t, "kubectl get pod server -o jsonpath={.status.podIP}") + ":" + echoPort,
 		x.run(t, "kubectl -n picot-transit get pods -l router -o jsonpath='{.items[0].status.podIP}'") + ":9417",
@@ -233,7 +238,7 @@ func (x *natSite) runsNoOtherCode(t *testing.T) {
 
 func (x *natSite) equalPrefixes(t *testing.T) {
 	x.run(t, natNetwork("twin", "default", withNAT)+natIsReady("twin"))
-	twin := x.startMember(t, "twin", "default", "twin")
+	twin := x.startNATMember(t, "twin", "default", "twin")
 	reaches(t, twin, outsideAddresses[0])
 	reaches(t, x.member, outsideAddresses[0])
 	x.run(t, x.asTenant+`command kubectl exec twin -- sh -c "! ping -c 2 -W 1 $(address app) && ! nc -w 2 $(address store) 8080"`)
@@ -250,7 +255,7 @@ func (x *natSite) allowsAndDenies(t *testing.T) {
 	before := x.run(t, natRouterStates)
 	x.run(t, helmUpgrade+"--wait --set 'nat.allow={"+lanHost+"/32},nat.deny={"+outsideAddresses[0]+"/32}'")
 	reaches(t, x.member, lanHost)
-	testkit.Must(t, rejection(x.member, outsideAddresses[0]+":"+echoPort), rejection(x.member, "172.30.0.11:10250"))
+	testkit.Must(t, rejection(x.member, outsideAddresses[0]+":"+echoPort), rejection(x.member, kubelets[0]))
 	x.run(t, helmUpgrade+"--wait --set-json 'nat.allow=[],nat.deny=[]'")
 	reaches(t, x.member, outsideAddresses[0])
 	if after := x.run(t, natRouterStates); after != before {
@@ -360,7 +365,7 @@ func (x *natSite) powerFailure(t *testing.T) {
 	x.run(t, natNetwork("last", "default", withNAT)+natIsReady("last")+inNAT+"wait --for=jsonpath={.status.readyReplicas}=2 replicaset/last --timeout=4m")
 	members := map[string]member{}
 	for _, node := range nodes {
-		members[node] = x.startMember(t, "on-"+node, "default", "last", `, "nodeName": "`+node+`"`)
+		members[node] = x.startNATMember(t, "on-"+node, "default", "last", `, "nodeName": "`+node+`"`)
 	}
 	// The server outside the cluster sees the address of the router's node as the source.
 	dead, alive := "node1", "node2"

@@ -5,6 +5,8 @@ package e2ecluster
 import (
 	"strings"
 	"testing"
+
+	"picot.dev/picot/internal/model"
 )
 
 // The quick start, an upgrade under traffic and the removal work without a value of the chart, on nodes like those of
@@ -18,9 +20,14 @@ func TestQuickStartToRemoval(t *testing.T) {
 				t.Fatalf("/sys/fs/bpf of node1 is in a %s, want no bpffs", got)
 			}
 			before := c.cniConfigurations(t)
+			programs := c.uplinkPrograms(t)
 			defer c.keepStartingPlainPods(t)()
 
 			c.followQuickStart(t)
+			if like == "k3s" { // these checks are about the underlay, which both clusters have
+				c.carriesTraffic(t, model.UDP, programs)
+				c.forgeFromAPod(t)
+			}
 			c.upgradeWithHelm(t)
 			c.removeWithHelm(t)
 			if after := c.cniConfigurations(t); after != before {

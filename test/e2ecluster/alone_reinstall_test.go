@@ -10,9 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// The chart works in any namespace, and in a cluster where some nodes cannot run picot. Running pods survive an
-// uninstall, and get their networks back when picot is installed again. They also survive an upgrade that stops the old
-// agent first (no surge), on a node that has no room for a second agent.
+// The packaged chart works in any namespace, and in a cluster where some nodes cannot run picot. Running pods survive an
+// uninstall under their traffic, and get their networks back when picot is installed again. They also survive an upgrade
+// that stops the old agent first (no surge), on a node that has no room for a second agent.
 func TestPodsOutliveAHelmRelease(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	const helm = "helm --namespace network "
@@ -23,7 +23,9 @@ func TestPodsOutliveAHelmRelease(t *testing.T) {
 ---
 {apiVersion: v1, kind: Node, metadata: {name: mainframe, labels: {kubernetes.io/os: linux, kubernetes.io/arch: s390x}}}
 EOF`)
-	c.run(t, helm+"install picot deploy/chart --create-namespace"+rolledOut)
+	c.run(t, "make -s chart BIN="+c.files)
+	chart := c.files + "/picot-*.tgz"
+	c.run(t, helm+"install picot "+chart+" --create-namespace"+rolledOut)
 	c.run(t, "kubectl apply -f deploy/demo.yaml; kubectl rollout status deployment/picot-demo --timeout=3m")
 	pods := c.pods(t)
 	t.Log("installed")
@@ -31,9 +33,12 @@ EOF`)
 	c.fillNode(t, "node1")
 	const identities = "kubectl get pods,networks,networkendpoints -o custom-columns=:metadata.name,:metadata.uid,:metadata.deletionTimestamp"
 	before := c.run(t, identities)
-	c.run(t, helm+"upgrade picot deploy/chart --set upgrade.surge=false,settings.answer-rate=777"+rolledOut)
+	c.run(t, helm+"upgrade picot "+chart+" --set upgrade.surge=false,settings.answer-rate=777"+rolledOut)
 	t.Log("upgraded")
 
+	for _, to := range pods[1:] {
+		c.run(t, "kubectl exec "+pods[0].name+" -- sh -c 'ping -i 0.02 "+to.addresses["net1"][0]+" >/dev/null 2>&1 </dev/null &'")
+	}
 	c.run(t, helm+`uninstall picot
 		kubectl -n network wait --for=delete pods --all --timeout=3m
 		kubectl run plain --image=busybox:1.35 -- sleep 600
@@ -41,7 +46,7 @@ EOF`)
 		kubectl delete pod plain --now --timeout=2m`)
 	t.Log("uninstalled")
 
-	c.run(t, helm+"install picot deploy/chart"+rolledOut+"kubectl picot status --wait 2m")
+	c.run(t, helm+"install picot "+chart+rolledOut+"kubectl picot status --wait 2m")
 	if after := c.run(t, identities); after != before {
 		t.Errorf("pods or objects were replaced: %v", difference(before, after))
 	}

@@ -160,18 +160,6 @@ func (c *cluster) addBacklog(t *testing.T, name string) {
 	c.run(t, requestingPod(name, "cpu", "600m", "")+"kubectl wait --for=condition=PodScheduled=false pod/"+name+" --timeout=1m")
 }
 
-// After all nodes were off and Kubernetes has recreated all of picot's pods, the workloads get their networks back.
-func TestClusterIsSwitchedOffAndOn(t *testing.T) {
-	c := startOn(t, "dual-stack")
-	c.run(t, helmInstall+" --wait")
-	c.startShop(t)
-	c.run(t, `for node in node1 node2; do test/lab/cluster/cluster off $node; done
-		`+inSystem+`delete pods --all --force`)
-	c.await(t, `[ "$(`+inSystem+"get"+agentPods+`--no-headers | grep -c SchedulingGated)" = 2 ]`)
-	c.run(t, "for node in node1 node2; do test/lab/cluster/cluster on $node; done; "+agentsRolled)
-	c.await(t, "kubectl -n shop exec node1 -- ping -c 1 $(kubectl -n shop get nep node2.net1 -o jsonpath='{.spec.addresses[0]}')")
-}
-
 // plainNetwork is a script that creates the Network red for all namespaces.
 const plainNetwork = `kubectl apply -f - <<<'{"apiVersion": "picot.dev/v1alpha1", "kind": "Network", "metadata": {"name": "red"},
 	"spec": {"namespaceSelector": {}, "prefixes": ["10.34.0.0/24"]}}'

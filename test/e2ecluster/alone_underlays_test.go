@@ -17,19 +17,16 @@ import (
 
 // With the unedited install.yaml, networks work over the UDP transport on each underlay of test/lab/cluster. On one
 // the test then changes the transport to native SRv6. Each underlay gets a new cluster. The shared cluster has the
-// underlay dual-stack.
+// underlay dual-stack, TestQuickStartToRemoval has ipv4, and TestPodsLeaseFromTheLAN has bridge.
 func TestUnderlays(t *testing.T) {
 	for _, x := range []struct {
 		name, underlay string
 		foreignXDP     bool
-		forge          bool // whether a pod also sends forged packets to the UDP transport's port
 		want           model.Transport
 	}{
-		{name: "only-ipv4", underlay: "ipv4", forge: true, want: model.UDP},
 		{name: "routed-ipv4 with foreign XDP", underlay: "routed-ipv4", foreignXDP: true, want: model.UDP},
 		{name: "routed-ipv6", underlay: "routed-ipv6", want: model.UDP},
 		{name: "names", underlay: "names", want: model.Native},
-		{name: "bridge", underlay: "bridge", want: model.UDP},
 	} {
 		t.Run(x.name, func(t *testing.T) {
 			c := startOn(t, x.underlay)
@@ -49,18 +46,22 @@ func TestUnderlays(t *testing.T) {
 			if x.want != model.UDP {
 				c.changeTransport(t, x.want)
 			}
-			c.passesConnectivityTest(t)
-			t.Log(c.run(t, "kubectl picot status --wait 1m; kubectl picot show nodes"))
-			testkit.Must(t, c.usesTransport(x.want))
-
-			// With the UDP transport, an agent must not change the XDP program of its uplink.
-			if after := c.uplinkPrograms(t); x.want == model.UDP && after != before {
-				t.Errorf("the XDP programs of the uplinks changed from %q to %q", before, after)
-			}
-			if x.forge {
-				c.forgeFromAPod(t)
-			}
+			c.carriesTraffic(t, x.want, before)
 		})
+	}
+}
+
+// carriesTraffic checks that pods on all nodes reach each other over a transport. programs is the result of
+// uplinkPrograms before the installation.
+func (c *cluster) carriesTraffic(t *testing.T, want model.Transport, programs string) {
+	t.Helper()
+	c.passesConnectivityTest(t)
+	t.Log(c.run(t, "kubectl picot status --wait 1m; kubectl picot show nodes"))
+	testkit.Must(t, c.usesTransport(want))
+
+	// With the UDP transport, an agent must not change the XDP program of its uplink.
+	if now := c.uplinkPrograms(t); want == model.UDP && now != programs {
+		t.Errorf("the XDP programs of the uplinks changed from %q to %q", programs, now)
 	}
 }
 

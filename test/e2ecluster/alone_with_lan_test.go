@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"picot.dev/picot/internal/model"
 )
 
 // bridgeWithDHCP is the control: the reference plugin bridge on the same LAN.
@@ -36,7 +38,9 @@ func TestPodsLeaseFromTheLAN(t *testing.T) {
 		c.on(t, node, `ip link set br-ex address $(ip -brief link show br-ex | awk "{print \$3}")`)
 	}
 	c.run(t, "test/lab/cluster/cluster multus")
-	c.run(t, helmInstall+" --set cni.multus=true --wait")
+	programs := c.uplinkPrograms(t)
+	c.run(t, helmInstall+" --set cni.multus=true --wait"+awaitHealth)
+	c.carriesTraffic(t, model.UDP, programs)
 	t.Log(c.run(t, sectionsOf(t, "lan.md#use-your-lans-dhcp-server", "Create the Network and the pod", "See that it works")))
 	c.run(t, "kubectl apply -f - <<END\n"+bridgeWithDHCP+"\nEND")
 	for _, node := range nodes {

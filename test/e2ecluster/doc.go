@@ -13,7 +13,6 @@
 //  4. The tests in with_multus_* add Multus, and migrate QEMU guests.
 //  5. The tests that call startSideBySide run last, and at the same time.
 //
-// With PICOT_CLUSTER=NAME the shared cluster is one that is already running. "make test-cluster" leaves out the six
-// tests that have commands of their own: TestGuides, TestInstallAndUpgrade, TestStockNode, TestStockNodeWithSELinux,
-// TestRelease and TestMigrationTimes.
+// With PICOT_CLUSTER=NAME the shared cluster is one that is already running. "make test-cluster TESTS='TestNAT TestRouter'"
+// runs some of the tests, and .ci/groups divides them all by subject. Add a new test to one of its groups.
 package e2ecluster

@@ -24,6 +24,7 @@ type extra struct {
 var extras = map[string]extra{
 	guides.README:              {then: (*cluster).checkFirstPods},
 	"platforms.md#k3s-and-k3d": {like: "k3s"},
+	"install-without-helm.md":  {prepare: (*cluster).leavesNoTrace, then: (*cluster).upgradeWithManifests},
 	"uninstall.md": {fault: &fault{
 		cause:  helmUninstall + " --no-hooks",
 		repair: helmInstall + " --wait --set image.repository=" + guides.Image,

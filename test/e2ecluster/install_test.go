@@ -3,7 +3,6 @@
 package e2ecluster
 
 import (
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -15,52 +14,35 @@ import (
 	"picot.dev/picot/test/lab/testnet"
 )
 
-// After the first steps of the installation guide, pods on two nodes reach each other. An upgrade then loses none of
-// the pods' packets. "make test-cluster-short" runs this test.
+// After the first steps of the installation guide, pods on two nodes reach each other. An upgrade that also enables NAT
+// then loses none of the pods' packets, and a member of a Network with spec.nat reaches the outside but no node.
+// "make test-cluster-short" runs this test.
 func TestInstallAndUpgrade(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	c.addNextTag(t)
 	c.withoutHelm(t, "Install", "See that it works")
-	c.pingDuring(t, c.pods(t), func() {
+	pods := c.pods(t)
+	c.pingDuring(t, pods, func() {
 		c.run(t, `old=$(kubectl -n picot-system get pods -o name)
-			sed 's|picot.dev/picot:dev|picot.dev/picot:`+nextTag+`|' deploy/install.yaml | kubectl apply -f -
+			kubectl create -f deploy/options/nat-namespace.yaml
+			`+c.applyWith("nat.enabled=true,image.tag="+nextTag)+`
 			kubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m
 			kubectl -n picot-system wait --for=delete $old --timeout=2m`)
 	})
-	c.resolvesServices(t, c.pods(t)[0].name)
-}
+	c.resolvesServices(t, pods[0].name)
 
-// The commands of docs/guides/install-without-helm.md work: pods reach each other across all nodes, an upgrade loses no
-// packet, and the uninstall restores the cluster's original state.
-func TestInstallationGuide(t *testing.T) {
-	c := startWithoutPicot(t)
-	before := c.snapshot(t)
-
-	c.withoutHelm(t, "Install", "See that it works")
-	pods := c.pods(t)
-	c.pingAllPairs(t, pods)
-
-	c.pingDuring(t, pods, func() {
-		c.run(t, "make -s manifests TAG="+nextTag+" BIN="+c.files)
-		defer c.run(t, "make -s manifests BIN="+c.files)
-		c.run(t, sectionsOf(t, "upgrade.md#upgrade-picot", "Check the cluster"))
-		c.withoutHelm(t, "Upgrade", "Roll back")
-		c.run(t, sectionsOf(t, "upgrade.md#upgrade-picot", "See that it works"))
-		c.upgradeToBroken(t)
-	})
-	c.pingAllPairs(t, pods)
-
-	c.withoutHelm(t, "Uninstall")
-	c.run(t, "kubectl get networks red blue")
-	c.withoutHelm(t, "Delete the data")
-	testkit.Eventually(t, "Kubernetes to delete namespaces and CRDs", func() error {
-		if c.try("kubectl get namespaces,crds -o name | grep picot") != "" {
-			return errors.New("some are left")
-		}
-		return nil
-	})
-	if after := c.snapshot(t); after != before {
-		t.Errorf("after uninstalling, %v", difference(before, after))
+	c.explainNATFailure(t)
+	serveEcho(t, c.namespaceOf(t, "outside"))
+	c.run(t, natNetwork("online", "default", withNAT)+natIsReady("online"))
+	member := c.startNATMember(t, "member", "default", "online")
+	reaches(t, member, outsideAddresses[0])
+	// A pod of the primary network, as the routers are, shows that the kubelets accept connections.
+	control := c.podNamespace(t, pods[0].name)
+	for _, kubelet := range kubelets {
+		conn, err := dialFrom(control, "tcp", kubelet)
+		testkit.Must(t, err)
+		conn.Close()
+		testkit.Must(t, rejection(member, kubelet))
 	}
 }
 

@@ -12,49 +12,32 @@ import (
 	"picot.dev/picot/k8s/api/v1alpha1"
 )
 
-// The test installs and uninstalls picot in three different ways. In the first round it also applies invalid settings
-// and objects, which must not cause any packet loss. Pods without picot's networks must be able to start throughout.
+// Invalid settings and objects cause no packet loss. An uninstall under traffic that deletes the data before the cleanup
+// leaves nothing. Pods without picot's networks can start throughout.
 func TestInstallBreakUninstall(t *testing.T) {
 	c := startWithoutPicot(t)
 	defer c.keepStartingPlainPods(t)()
-	uninstall := blocksOf(t, "install-without-helm.md", "Uninstall")
-	cleanUp := uninstall[len(uninstall)-1]
-	c.run(t, "make -s chart BIN="+c.files)
+	c.install(t)
+	c.scale(t, 2, 0)
+	c.checkPeers(t, 2)
 
-	const apply = "kubectl apply -f data.yaml -f install.yaml"
-	for i, way := range []struct{ name, install, uninstall string }{
-		{"the data before the cleanup", apply, `kubectl delete -f install.yaml -f data.yaml --timeout=10m &
-			kubectl wait --for=delete namespace/picot-system --timeout=5m
-			` + cleanUp + "wait $!"},
-		{"Helm", "helm install picot picot-*.tgz -n picot-system --create-namespace", "helm uninstall picot -n picot-system"},
-		{"the guide", apply, strings.Join(uninstall, "")},
-	} {
-		passed := t.Run(way.name, func(t *testing.T) {
-			c.run(t, "cd "+c.files+"\n"+way.install+"\nkubectl -n picot-system rollout status daemonset/picot-agent --timeout=5m")
-			c.run(t, "kubectl apply -f test/e2ecluster/testdata/peers.yaml")
-			c.scale(t, 2, 0)
-			c.checkPeers(t, 2)
-			if i == 0 {
-				stop := c.streamBetweenPeers(t)
-				c.makeMistakes(t)
-				if sent, arrived := stop(); sent == 0 || arrived != sent {
-					t.Errorf("%d packets were sent during the mistakes, and %d arrived", sent, arrived)
-				}
-			}
-			// The packet stream ends with this subtest. Otherwise the stream's receiver would keep the pod's network
-			// namespace alive.
-			t.Run("uninstall under traffic", func(t *testing.T) {
-				c.streamBetweenPeers(t)
-				c.run(t, "cd "+c.files+"\n"+way.uninstall+"\n"+sectionsOf(t, "install-without-helm.md", "Delete the data"))
-			})
-
-			c.run(t, "kubectl delete namespace peers --timeout=5m")
-			c.checkUninstalled(t)
-		})
-		if !passed {
-			return
-		}
+	stop := c.streamBetweenPeers(t)
+	c.makeMistakes(t)
+	if sent, arrived := stop(); sent == 0 || arrived != sent {
+		t.Errorf("%d packets were sent during the mistakes, and %d arrived", sent, arrived)
 	}
+
+	// The packet stream ends with this subtest. Otherwise the stream's receiver would keep the pod's network namespace alive.
+	t.Run("uninstall under traffic", func(t *testing.T) {
+		c.streamBetweenPeers(t)
+		cleanUp := blocksOf(t, "install-without-helm.md", "Uninstall")[1]
+		c.run(t, "cd "+c.files+`
+			kubectl delete -f install.yaml -f data.yaml --timeout=10m &
+			kubectl wait --for=delete namespace/picot-system --timeout=5m
+			`+cleanUp+"wait $!\n"+sectionsOf(t, "install-without-helm.md", "Delete the data"))
+	})
+	c.run(t, "kubectl delete namespace peers --timeout=5m")
+	c.checkUninstalled(t)
 }
 
 // checkUninstalled fails the test if more of picot than its plugin stays in the API server or on a node.

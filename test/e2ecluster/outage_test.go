@@ -54,6 +54,20 @@ func TestNodeReboots(t *testing.T) {
 	c.checkPeers(t, 6)
 }
 
+// After all nodes were off and Kubernetes has recreated all of picot's pods, the workloads get their networks back.
+func TestClusterIsSwitchedOffAndOn(t *testing.T) {
+	c := start(t)
+	c.install(t)
+	c.scale(t, 2, 0)
+	c.run(t, `for node in node1 node2; do test/lab/cluster/cluster off $node; done
+		`+inSystem+`delete pods --all --force`)
+	c.await(t, `[ "$(`+inSystem+"get"+agentPods+`--no-headers | grep -c SchedulingGated)" = 2 ]`)
+	c.run(t, "for node in node1 node2; do test/lab/cluster/cluster on $node; done; "+agentsRolled)
+	c.await(t, `[ $(kubectl -n peers get pods | grep -c "Running *1 ") = 2 ]`)
+	c.checkPorts(t, 2)
+	c.checkPeers(t, 2)
+}
+
 // The pods of a drained node start on another node, and their old endpoints and addresses are deleted.
 func TestNodeIsDrained(t *testing.T) {
 	c := start(t)

@@ -11,7 +11,7 @@ import (
 
 // Pods that do not use picot can start and end while the agent hangs, and after picot was deleted. These pods get the
 // current configuration of the cluster's own CNI plugin. When picot is deleted, a message shows the step that completes
-// the uninstall.
+// the uninstall, which keeps the Networks.
 func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 	c := start(t)
 	c.install(t)
@@ -51,6 +51,7 @@ func TestPlainPodsNeverDependOnPicot(t *testing.T) {
 		kubectl delete pod asks --timeout=2m`)
 
 	c.run(t, "cd "+c.files+"\n"+blocksOf(t, "install-without-helm.md", "Uninstall")[1])
+	c.run(t, "kubectl get networks east west")
 	if left := c.on(t, "node1", listFiles); strings.Contains(left, "picot") {
 		t.Errorf("files are left:\n%s", left)
 	}

@@ -155,24 +155,15 @@ func TestPluginCommands(t *testing.T) {
 	c.run(t, "test/lab/cluster/cluster on node2; kubectl picot status --wait 3m")
 }
 
-// downgrade replaces a node's agent with the agent built from the Git revision PICOT_PREVIOUS. The default revision is
-// the latest release, or the last commit if there is no release yet.
+// downgrade replaces a node's agent with that of the previous release.
 func (c *cluster) downgrade(t *testing.T, node string) {
 	t.Helper()
-	c.run(t, fmt.Sprintf(`previous=${PICOT_PREVIOUS:-$(git describe --abbrev=0 --match 'v*' HEAD~ 2>/dev/null || echo HEAD)}
-		mkdir -p %[1]s/previous
-		cp %[1]s/picot/picot{,-cni,-probe} %[1]s/previous/
-		if ! git diff --quiet "$previous" --; then # a build in another directory compiles all packages again
-			git archive --prefix=source/ "$previous" | tar -x -C %[1]s
-			go build -C %[1]s/source -o %[1]s/previous/ -ldflags='-linkmode=external -extldflags=-static' ./cmd/picot ./cmd/picot-cni
-		fi
-		scripts/pack-image %[1]s/previous.tar picot.dev/picot:previous %[1]s/previous --file Dockerfile
-		test/lab/cluster/cluster load %[1]s/previous.tar
-		kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'
+	c.loadPreviousRelease(t)
+	c.run(t, fmt.Sprintf(`kubectl -n picot-system patch daemonset picot-agent -p '{"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": null}}}'
 		kubectl -n picot-system set image daemonset/picot-agent '*=picot.dev/picot:previous'
-		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=%[2]s
+		kubectl -n picot-system delete pods -l app.kubernetes.io/name=picot-agent --field-selector spec.nodeName=%s
 		timeout 120 bash -c 'until kubectl picot status | grep "true *picot:previous"; do sleep 1; done'
-		kubectl picot status --wait 1m`, c.files, node))
+		kubectl picot status --wait 1m`, node))
 }
 
 // The pods of examples/two-pods.yaml start, and the command status explains a typing error. A switch with a small MTU is

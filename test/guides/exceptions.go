@@ -18,7 +18,7 @@ type Exception struct {
 
 	// An exception has one of two reasons. Needs names something that the labs lack.
 	Needs string
-	// Test is the name of the test that runs the blocks instead, or the path of a script.
+	// Test is the name of the test that runs the blocks instead, or the path of its file or script.
 	Test string
 }
 
@@ -81,7 +81,7 @@ var Exceptions = []Exception{
 
 	{Guide: README, Block: "make demo", Test: "test/lab/fresh/run"},
 	{Guide: "dpu.md", Sections: []string{"Install", "On the host", "See that it works", "Upgrade and remove"}, Test: "TestDPUsWithoutAPodNetwork"},
-	{Guide: "install-without-helm.md", Sections: []string{"Upgrade", "Roll back"}, Test: "TestInstallationGuide"},
+	{Guide: "install-without-helm.md", Sections: []string{"Upgrade", "Roll back"}, Test: "test/e2ecluster/guide_manifests_test.go"},
 	{Guide: "install-without-helm.md", Block: "picot.dev/settings", Test: "TestKubectlKeepsObjectsAndSettings"},
 	{Guide: "install-without-helm.md", Sections: []string{"Internet access"}, Test: "TestKubectlKeepsObjectsAndSettings"},
 	{Guide: "vlan-trunk.md", Sections: []string{"A firewall VM", "See that it works", "Remove it"}, Test: "TestFirewallWithATrunk"},
