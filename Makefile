@@ -6,7 +6,7 @@ export GO
 # The PATH of an ordinary user lacks programs such as nft, and sudo or su may have kept it.
 export PATH := $(PATH):/usr/sbin:/sbin
 NEED_ROOT = test-rest test-all test-race% test-cluster% test-guides test-stock test-release test-kernels% test-srv6 test-arm64 test-fresh \
-	chaos% soak fleet planted bench-k8s bench-gateway $(if $(STEPS),,release-check)
+	test-upgrade test-alwaysqueue chaos% soak fleet planted bench-k8s bench-gateway check-release release-check
 ifneq ($(shell id -u),0)
 ifneq ($(filter $(NEED_ROOT),$(MAKECMDGOALS)),)
 $(error this target needs root: run sudo make $(MAKECMDGOALS) $(MAKEOVERRIDES))
@@ -38,7 +38,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate generate-bpf check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short test-guides release-check clean-tree
-.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack
+.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack previous-release test-upgrade test-alwaysqueue check-release
 
 .DEFAULT_GOAL := help
 help:
@@ -117,47 +117,33 @@ cni-plugins:
 
 TEST_PROGRAMS = apiserver cni-plugins coredns helm kubectl ovn
 
-# Everything that the steps of .ci/run need from Debian.
+# The files and programs of the previous release, built once from git's history into the user's cache.
+previous-release:
+	@scripts/previous-release >/dev/null
+
+# Everything that CI's groups need from Debian.
 downloads:
 	@scripts/install-deps test test-rest kernels cluster test-cluster generate-bpf docs
 	@test/lab/vm/kernel 6.12 >/dev/null
 	@test/lab/cluster/fetch-containerd >/dev/null
 	@$(MAKE) -s ovn
 
-# Says whether this commit can be released (CONTRIBUTING.md). A step that passes leaves its row in a file, so another run
-# on the same commit continues after it.
+# Runs the groups of the kind release in .ci/groups, and so says whether this commit can be released (CONTRIBUTING.md).
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
-CHECKED = bin/release-check/$(COMMIT)
-STEPS = test-fresh demo demo-k8s demo-gateway test-guides test-cluster test-kernels-short release arm64 chaos chaos-bridge
-# With the series named, the script changes no page.
-STEP_test-kernels-short = make needs-demo needs-kernels && scripts/test-kernels short $$(test/lab/vm/kernel series)
-STEP_release = make release test-release VERSION=$(NEWEST_VERSION) ARCHS=$(HOST_ARCH) PLUGIN_PLATFORMS=linux-$(HOST_ARCH)
-STEP_arm64 = make check-arm64
-STEP_chaos = make chaos SCHEDULES=10
-STEP_chaos-bridge = make chaos-bridge SCHEDULES=10 TIMED=false
-NEWEST_VERSION = $(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md)
-HOST_ARCH = $(shell $(GO) env GOARCH)
 release-check: clean-tree
-	@for step in $(STEPS); do $(MAKE) -s $(CHECKED)/$$step.ok && cat $(CHECKED)/$$step.ok || exit; done
-ifeq ($(origin STEPS),file)
+	@.ci/run $$(.ci/run --list release)
+	@$(MAKE) -s clean-tree COMMIT=$(COMMIT)
 	@echo "Commit $(COMMIT) can be released if .ci/run has passed on it too."
-endif
-
-# A step runs as if typed into a shell, without the variables that would make it test another build or cluster.
-NOT_INHERITED = MAKEFLAGS MAKELEVEL VERSION PAGES PICOT_BINARY PICOT_PREVIOUS_BUILD PICOT_RELEASE PICOT_CLUSTER
-$(CHECKED)/%.ok: STEP = $(or $(STEP_$*),make $*)
-$(CHECKED)/%.ok:
-	mkdir -p $(@D)
-	began=$$(date +%s); \
-	row() { printf '%6s %5d s  %s\n' $$1 $$(($$(date +%s) - began)) '$(STEP)'; }; \
-	if env $(NOT_INHERITED:%=-u %) sh -c '$(STEP) && make -s clean-tree COMMIT=$(COMMIT)' >$(@D)/$*.log 2>&1; \
-	then row ok >$@; \
-	else row FAILED; echo "Its output is in $(@D)/$*.log."; exit 1; \
-	fi
 
 clean-tree:
 	@test "$$(git rev-parse --short HEAD && git status --porcelain || echo none)" = '$(COMMIT)' || \
 		{ echo "the files differ from commit $(COMMIT): commit or remove the changes that git status lists" >&2; exit 1; }
+
+# Writes the files of the changelog's newest version for this machine, and tests them.
+NEWEST_VERSION = $(shell awk '/^.. [0-9]+\.[0-9]+\.[0-9]+$$/ { print $$2; exit }' CHANGELOG.md)
+HOST_ARCH = $(shell $(GO) env GOARCH)
+check-release:
+	$(MAKE) release test-release VERSION=$(NEWEST_VERSION) ARCHS=$(HOST_ARCH) PLUGIN_PLATFORMS=linux-$(HOST_ARCH)
 
 # Everything for a release page, in bin/release. The targets that follow make its parts.
 release:
@@ -237,11 +223,12 @@ cluster-stock: needs-stock
 cluster-down:
 	test/lab/cluster/cluster down
 
-# Tests installations, outages and underlays on real clusters (test/e2ecluster/doc.go). Not part of make test-all: it takes
-# up to two hours and needs an idle machine.
+# Tests installations, outages and underlays on real clusters (test/e2ecluster/doc.go). TESTS='TestNAT TestRouter' runs only
+# these tests. All of them together take hours, so .ci/groups divides them by subject. They need an idle machine.
+test-cluster: SELECTION = $(if $(TESTS),-run '^($(shell echo $(TESTS) | tr ' ' '|'))$$',-skip '$(OWN_TARGETS)')
+test-cluster: OWN_TARGETS = ^(TestGuides|TestInstallAndUpgrade|TestStockNode.*|TestRelease|TestMigrationTimes)$$
 test-cluster: needs-cluster needs-test-cluster kubernetes
-	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -parallel 7 \
-		-skip '^(TestGuides|TestInstallAndUpgrade|TestStockNode.*|TestRelease|TestMigrationTimes)$$'
+	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 4h -parallel 7 $(SELECTION)
 
 # Pastes the commands of the README and the guides into real clusters (test/guides), first without Multus and then with it.
 # PAGES='names networks#set-the-mtu' follows only these pages or tasks, and their prerequisites.
@@ -253,7 +240,7 @@ test-guides: needs-cluster needs-test-cluster kubernetes
 test-stock: needs-cluster needs-test-cluster needs-stock kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 3h -run '^TestStockNode'
 
-# Installs picot on a real cluster, starts pods on both nodes, and upgrades it once under their traffic.
+# Installs picot on a real cluster, starts pods on both nodes, upgrades it once under their traffic, and tries spec.nat.
 test-cluster-short: needs-cluster needs-test-cluster kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 30m -run '^TestInstallAndUpgrade$$'
 
@@ -294,13 +281,21 @@ endif
 test-race test-race-short: test-%: needs-test needs-test-rest $(TEST_PROGRAMS)
 	scripts/test $*
 
+# The end-to-end tests of takeovers and mixed clusters, between this build and the previous release.
+test-upgrade: needs-test needs-test-rest apiserver cni-plugins previous-release
+	scripts/test upgrade
+
+# test/e2e with agents that take every port for a slow one, and so queue every frame.
+test-alwaysqueue: needs-test needs-test-rest
+	scripts/test alwaysqueue
+
 # Not part of make test-all; see docs/what-was-tested.md.
 test-kernels: needs-test needs-kernels
 	scripts/test-kernels
 
-# The demo's checks on one kernel of each series that Debian serves. Not part of make test-all.
+# The demo's checks on one kernel of each series that Debian serves, or of those in SERIES. Not part of make test-all.
 test-kernels-short: needs-demo needs-kernels
-	scripts/test-kernels short
+	scripts/test-kernels short $(SERIES)
 
 # The tests that skip on a kernel without SRv6, or may crash the kernel, on Linux 6.12 in QEMU.
 test-srv6: needs-test needs-kernels

@@ -9,17 +9,10 @@ permissions:
   contents: read
 
 jobs:
-  # One job for each group of .ci/run.
   ci:
-    strategy:
-      fail-fast: false
-      matrix:
-        group: [lint, core, rest, race, kubernetes]
-    uses: ./.github/workflows/debian.yaml
+    uses: ./.github/workflows/groups.yaml
     with:
-      name: ${{ matrix.group }}
-      command: .ci/run ${{ matrix.group }}
-      cache: true
+      kind: ci
 
   # Checks that .ci/run lacks. Most need an ordinary user or Docker.
   ubuntu:

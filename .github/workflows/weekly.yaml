@@ -1,4 +1,4 @@
-# Runs the steps of make release-check, one in each job. They take too long for each push.
+# Runs the groups of make release-check. They take too long for each push.
 name: weekly
 on:
   schedule:
@@ -9,11 +9,6 @@ permissions:
 
 jobs:
   release-check:
-    strategy:
-      fail-fast: false
-      matrix:
-        step: [test-fresh, demo, demo-k8s, demo-gateway, test-guides, test-cluster, test-kernels-short, release, arm64, chaos, chaos-bridge]
-    uses: ./.github/workflows/debian.yaml
+    uses: ./.github/workflows/groups.yaml
     with:
-      name: ${{ matrix.step }}
-      command: make release-check STEPS=${{ matrix.step }}
+      kind: release

@@ -3,11 +3,10 @@
 package archtest
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strings"
 	"testing"
 
 	"sigs.k8s.io/yaml"
@@ -19,8 +18,7 @@ import (
 type job struct {
 	If, Uses string
 	Needs    any // a name or a list
-	With     struct{ Command string }
-	Strategy struct{ Matrix map[string]any }
+	With     struct{ Kind string }
 }
 
 func jobsOf(t *testing.T, workflow string) map[string]job {
@@ -30,22 +28,6 @@ func jobsOf(t *testing.T, workflow string) map[string]job {
 	var w struct{ Jobs map[string]job }
 	testkit.Must(t, yaml.Unmarshal(text, &w))
 	return w.Jobs
-}
-
-// commandsOf returns the command of each job that always runs on Debian, once for each value of the job's matrix.
-func commandsOf(jobs map[string]job) []string {
-	var commands []string
-	for _, j := range jobs {
-		if j.If != "" || j.Uses != "./.github/workflows/debian.yaml" || j.Strategy.Matrix["exclude"] != nil {
-			continue
-		}
-		for name, values := range j.Strategy.Matrix {
-			for _, value := range stringsOf(values) {
-				commands = append(commands, strings.ReplaceAll(j.With.Command, "${{ matrix."+name+" }}", value))
-			}
-		}
-	}
-	return commands
 }
 
 // stringsOf returns the strings in a list of YAML.
@@ -61,26 +43,13 @@ func stringsOf(list any) []string {
 }
 
 // The workflows run only on GitHub, where nobody would notice a missing job.
-func TestEachGroupAndEachStepHasAJob(t *testing.T) {
-	for _, c := range []struct{ file, list, workflow, command string }{
-		{".ci/run", `(?m)^groups=\((.+)\)$`, "test.yaml", ".ci/run "},
-		{"Makefile", `(?m)^STEPS = (.+)$`, "weekly.yaml", "make release-check STEPS="},
-	} {
-		text, err := os.ReadFile(filepath.Join(root(), c.file))
-		testkit.Must(t, err)
-		list := regexp.MustCompile(c.list).FindSubmatch(text)
-		if list == nil {
-			t.Fatalf("%s has no line that matches %s", c.file, c.list)
+func TestEachKindOfGroupHasAWorkflow(t *testing.T) {
+	for kind, workflow := range map[string]string{"ci": "test.yaml", "release": "weekly.yaml"} {
+		runsKind := func(j job) bool {
+			return j.If == "" && j.Uses == "./.github/workflows/groups.yaml" && j.With.Kind == kind
 		}
-		var want []string
-		for name := range strings.FieldsSeq(string(list[1])) {
-			want = append(want, c.command+name)
-		}
-		got := commandsOf(jobsOf(t, c.workflow))
-		slices.Sort(want)
-		slices.Sort(got)
-		if !slices.Equal(got, want) {
-			t.Errorf("the jobs of %s run\n%q\nbut %s needs\n%q", c.workflow, got, c.file, want)
+		if !slices.ContainsFunc(slices.Collect(maps.Values(jobsOf(t, workflow))), runsKind) {
+			t.Errorf("no job of %s always runs the groups of the kind %s", workflow, kind)
 		}
 	}
 }
