@@ -50,11 +50,11 @@ func RequireTime(t testing.TB) {
 }
 
 // SkipInCore skips the test in make test, which sets PICOT_CORE=1. needs names the server or large tool that
-// the test uses. make test-rest runs all tests of a package that calls SkipInCore, or that depends on
-// k8s/apitest or test/lab/ovn. Add any other support package that calls it to scripts/test.
+// the test uses, or what makes it slow. make test-rest runs all tests of a package that calls SkipInCore, or that
+// depends on k8s/apitest or test/lab/ovn. Add any other support package that calls it to scripts/test.
 func SkipInCore(t testing.TB, needs string) {
 	t.Helper()
-	if os.Getenv("PICOT_CORE") == "1" {
+	if inCore() {
 		t.Skipf("needs %s, which PICOT_CORE excludes: run make test-rest", needs)
 	}
 }

@@ -15,3 +15,16 @@ func Size[T any](usual, long T) T {
 	}
 	return usual
 }
+
+// CoreSize selects the size of a slow test: the argument "core" in make test, and otherwise the argument "full".
+// make test-rest runs the tests of a package that calls CoreSize again, so no size is lost. It does not repeat the tests
+// of scripts/core-tests, which therefore must not call it.
+func CoreSize[T any](core, full T) T {
+	if inCore() {
+		return core
+	}
+	return full
+}
+
+// inCore reports whether make test runs the tests.
+func inCore() bool { return os.Getenv("PICOT_CORE") == "1" }
