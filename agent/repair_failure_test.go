@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/agent/node/manager"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -128,6 +129,7 @@ func TestPortOutlastsALackOfFileDescriptors(t *testing.T) {
 // other ports, does not flood the log, and repairs the port as soon as possible. The port stays isolated if the agent
 // exits.
 func TestUnrepairablePortIsClosedAndNamed(t *testing.T) {
+	testkit.SkipInCore(t, "seconds of CPU time")
 	for i, m := range repairs {
 		for _, ends := range []bool{false, true} {
 			name := m.name

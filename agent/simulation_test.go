@@ -52,7 +52,7 @@ func TestSimulation(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*clusters; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			simulate(t, seed, simNodes, func(s *simulation) {
-				for range testkit.Size(20, 50) {
+				for range testkit.CoreSize(3, testkit.Size(20, 50)) {
 					s.schedule(&sum)
 				}
 				sum.simulated += time.Since(s.began)
@@ -362,6 +362,7 @@ func TestAgentStopsAtOnceWithoutTheServer(t *testing.T) {
 
 // Besides renewing its Lease, an idle agent only reopens each watch every five to ten minutes.
 func TestIdleAgentSendsFewRequests(t *testing.T) {
+	testkit.SkipInCore(t, "a simulated hour")
 	const maxPerHour = 170
 	for _, oldEtcd := range []bool{false, true} {
 		apisim.Test(t, func(t *testing.T) {

@@ -30,7 +30,7 @@ func udpHeader(size int) (h offload.Header) {
 }
 
 func TestMoreWorkersLoseNoFrameOfABurst(t *testing.T) {
-	for _, size := range []int{30, 1400, 8900} {
+	for _, size := range testkit.CoreSize([]int{1400}, []int{30, 1400, 8900}) {
 		for _, senders := range []int{1, fullShard - 1, fullShard} {
 			forAnyWorkers(t, fmt.Sprint(senders, " ports send ", size, " bytes"), func(s *stepped, last int) {
 				from := s.ports(0, senders)

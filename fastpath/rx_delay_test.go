@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xsktest"
 )
@@ -309,12 +310,13 @@ func TestNoFramePassesAFragment(t *testing.T) {
 
 func TestPromotionKeepsEachFlowWholeAndInOrder(t *testing.T) {
 	const flows = 40
+	sendingSteps := testkit.CoreSize(250, 2500)
 	forBothRings(t, func(t *testing.T, r *flowRig) {
 		random := rand.New(rand.NewPCG(1, 2))
 		var waiting [flows][][]byte
 		var number, last, passed uint32
-		for step := range 3000 {
-			for step < 2500 && r.k.xs.Received() < 200 {
+		for step := range sendingSteps + 500 {
+			for step < sendingSteps && r.k.xs.Received() < 200 {
 				flow := random.IntN(flows) * random.IntN(2) // half of the frames are of flow 0
 				f := r.frame(uint16(flow), []int{30, 1000, 5000}[random.IntN(3)])
 				number++

@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/fastpath/walk"
 	. "picot.dev/picot/fastpath/walk/walktest"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/xsk"
 	"picot.dev/picot/xsk/xsktest"
 )
@@ -282,7 +283,7 @@ func TestSlowReceiverStillGetsMergedPackets(t *testing.T) {
 // Nothing that an engine measures at its start may decide how it treats a port.
 func TestEveryStartTreatsASlowPortAlike(t *testing.T) {
 	first := 0
-	for start := range 5 {
+	for start := range testkit.CoreSize(2, 5) {
 		r := newTimedRig(t)
 		p := r.receiver(400 * time.Microsecond)
 		r.repeat(time.Second, func() { r.sendTo(p, batch) })

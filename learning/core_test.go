@@ -13,6 +13,7 @@ import (
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/optiontest"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
 )
 
 // lab returns a simulated cluster with one network, in which each node has one port named "vm".
@@ -92,6 +93,7 @@ func TestBudgetBeforeOtherNodesAreKnown(t *testing.T) {
 // With 10,000 bindings on two nodes, the refreshes of both nodes together stay within the budget of 100 per second.
 // Each binding is refreshed less often, but none expires. Creates and moves do not wait behind refreshes.
 func TestRefreshBudget(t *testing.T) {
+	testkit.SkipInCore(t, "thousands of bindings")
 	s := lab(t, Options{MaxMACs: 10_000}, "A", "B")
 	const each = 5000
 	speak := func() {

@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/testkit"
 )
 
 // A host moves from node A to B and back within moments, announces itself once each time, and then stays silent. The
@@ -17,7 +18,7 @@ import (
 // for any delay of the writes and watch events.
 func TestAddressesGoWithTheirMAC(t *testing.T) {
 	mac := macN(1)
-	for seed := range uint64(2000) {
+	for seed := range uint64(testkit.CoreSize(200, 2000)) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		s := lab(t, Options{}, "A", "B", "C")
 		a, b := s.nodes[0], s.nodes[1]

@@ -596,7 +596,7 @@ func checkCounts(bad func(string, ...any), c *Core) {
 	}
 }
 
-var modelSeeds = flag.Int("seeds", testkit.Size(400, 2000), "random walks of the model tests")
+var modelSeeds = flag.Int("seeds", testkit.CoreSize(80, testkit.Size(400, 2000)), "random walks of the model tests")
 
 // After each of many random events, the simulated cluster has the same bindings as the reference model.
 func TestModel(t *testing.T) {

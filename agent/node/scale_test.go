@@ -198,6 +198,7 @@ func TestOneMoreChangeAsksTheKernelOnlyOfItsNode(t *testing.T) {
 // A single change costs the same work in a small and in a large cluster. The cost of loading all objects is
 // proportional to the number of objects.
 func TestTablesCostTheSameInALargeCluster(t *testing.T) {
+	testkit.SkipInCore(t, "thousands of objects")
 	const factor = 64
 	small := size{networks: 250, nodes: 250, macs: 500}
 	large := small.times(factor)

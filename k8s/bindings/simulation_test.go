@@ -55,6 +55,9 @@ func TestMACEndsWhereItsGuestRuns(t *testing.T) {
 	} {
 		for seed := range *seeds {
 			t.Run(fmt.Sprintf("%s/%d", name, seed), func(t *testing.T) {
+				if name != "KubeVirt" {
+					testkit.SkipInCore(t, "a second of CPU time")
+				}
 				apisim.Test(t, func(t *testing.T) { simulate(newCluster(t, s), seed) })
 			})
 		}

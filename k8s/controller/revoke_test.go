@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
 	"picot.dev/picot/k8s/apisim"
@@ -205,6 +206,7 @@ func TestSRv6NodeOfTheLastNodeIsDeletedToo(t *testing.T) {
 }
 
 func TestNodeThatWasNotRemovedKeepsItsSRv6Node(t *testing.T) {
+	testkit.SkipInCore(t, "simulated hours")
 	returnOneByOne := func(m *machines) {
 		for _, name := range m.agents {
 			m.wait(5 * time.Minute)

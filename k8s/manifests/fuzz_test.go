@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/internal/yamlfile"
 )
 
@@ -26,7 +27,7 @@ func TestMutatedManifests(t *testing.T) {
 	r := rand.New(rand.NewPCG(9, 10))
 	all := seeds()
 	bits := []string{"\n", "---\n", ": ", "- ", "{", "}", "[", "]", "\"", "*x", "&x ", "\t", "\r", "#", "\x00", "!!int ", "|", "null", "  ", "\xff"}
-	for range 4000 {
+	for range testkit.CoreSize(500, 4000) {
 		text := []byte(all[r.IntN(len(all))])
 		for range 1 + r.IntN(4) {
 			at := r.IntN(len(text) + 1)

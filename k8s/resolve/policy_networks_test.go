@@ -12,6 +12,7 @@ import (
 	networkingv1 "k8s.io/api/networking/v1"
 
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/policy"
 )
@@ -222,6 +223,7 @@ func TestABrokenPolicyForIsolatesInEveryNetwork(t *testing.T) {
 
 // Each pair of a policy and a Network takes memory in the Resolver, the tables and the checkpoint.
 func TestTrunksDoNotMultiplyATenantsMemory(t *testing.T) {
+	testkit.SkipInCore(t, "thousands of objects")
 	const policies, existing = 100, 2000 // the other names in the trunks are invented
 	for name, selector := range map[string]map[string]string{"other tenants' Networks": {"tenant": "bank"}, "Networks for all": nil} {
 		t.Run(name, func(t *testing.T) {

@@ -82,6 +82,7 @@ var singleChanges = []struct {
 
 // One more change of a Network, a policy or an SRv6Node costs the same work in a small and in a large cluster.
 func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
+	testkit.SkipInCore(t, "thousands of objects")
 	const small, large = 200, 30_000
 	testkit.InOwnProcess(t, func() {
 		clusters := map[int]*projection{small: largeCluster(small), large: largeCluster(large)}
@@ -109,6 +110,7 @@ func TestOneChangeCostsTheSameInALargeCluster(t *testing.T) {
 
 // Each tenant has a namespace, a Network, a definition and a policy, and all use the same names where they can.
 func TestOneTenantCostsTheSameAmongMany(t *testing.T) {
+	testkit.SkipInCore(t, "thousands of objects")
 	const small, large = 100, 8000
 	now := time.Now()
 	fill := func(tenants int) *Networks {

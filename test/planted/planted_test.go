@@ -66,6 +66,7 @@ func TestHang(t *testing.T)   { select {} }
 }
 
 func TestOnlyAFailureThatThePatchCausesCountsAsCaught(t *testing.T) {
+	testkit.SkipInCore(t, "seconds of compiling")
 	testkit.RequireTool(t, "git")
 	c, err := newCheckout(t.TempDir())
 	if err != nil {

@@ -24,7 +24,7 @@ type recorded struct {
 
 // picot allows and denies the same flows as Cyclonus, a test suite for network policies. The replies of allowed flows
 // must pass too. Without PICOT_LONG each case runs only twice: on one node with one IP version, and on two nodes with
-// the other IP version.
+// the other IP version. make test replays only every seventh recording.
 func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 	file, err := os.Open("testdata/cyclonus.json.gz")
 	testkit.Must(t, err)
@@ -38,6 +38,9 @@ func TestCyclonusAgreesWithTheWalk(t *testing.T) {
 		var r recorded
 		testkit.Must(t, decoder.Decode(&r))
 		generated += strings.Count(r.Name, "/generated/")
+		if n%testkit.CoreSize(7, 1) != 0 {
+			continue
+		}
 		for i, l := range layouts() {
 			if i == n%len(layouts()) || testkit.Long() {
 				r.replay(t, newCluster(t, l), cache, verdicts)

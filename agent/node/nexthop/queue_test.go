@@ -378,7 +378,7 @@ func TestFirstRouterStaysWhenItsRouteGetsASecond(t *testing.T) {
 }
 
 func TestAllNodesAgreeAfterRandomFaults(t *testing.T) {
-	for seed := range uint64(testkit.Size(40, 2000)) {
+	for seed := range uint64(testkit.CoreSize(8, testkit.Size(40, 2000))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			s := newStandbySite(t, 0, 1, 2, 3)
 			r := rand.New(rand.NewPCG(seed, 0))

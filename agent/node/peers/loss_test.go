@@ -22,6 +22,7 @@ import (
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/internal/testkit"
 )
 
 // sentProbe describes a probe for the function that decides its fate.
@@ -199,6 +200,7 @@ func TestHeavyLossIsReported(t *testing.T) {
 
 // Each of the 99 paths is a trial of its own. About one of 100 takes longer than two minutes.
 func TestNodeWithABadLinkHasOneFinding(t *testing.T) {
+	testkit.SkipInCore(t, "a hundred simulated nodes")
 	inBothTransports(t, "99 peers", func(t *testing.T, transport model.Transport) {
 		r := newLossRig(t, transport, 99, 99)
 		r.lose(0.1, toAll)

@@ -51,7 +51,7 @@ const (
 
 func TestHistoryAgreesWithAFreshStart(t *testing.T) {
 	reached := map[situation]int{}
-	for seed := range testkit.Size[uint64](40, 400) {
+	for seed := range uint64(testkit.CoreSize(6, testkit.Size(40, 400))) {
 		h := newHistory(seed, reached)
 		for step := range stepsPerHistory {
 			h.step()

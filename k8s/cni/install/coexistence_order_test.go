@@ -174,6 +174,9 @@ func TestOtherProgramsGetTheSameResultInEveryOrder(t *testing.T) {
 		"Linkerd and a single plugin": {single, newLinkerd},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if name != "Istio" {
+				testkit.SkipInCore(t, "thousands of files")
+			}
 			t.Parallel() // most of the time passes in fsync
 			synctest.Test(t, func(t *testing.T) {
 				seen := map[string]bool{}

@@ -222,7 +222,7 @@ func TestOneFaultIsOneWarning(t *testing.T) {
 		"an agent accuses a pod": {scenario{own: onSeven(problem("Forged", model.Ref{Kind: "Pod", Namespace: "shop", Name: "db"}, ""))}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for _, size := range []int{10, 20} {
+			for _, size := range testkit.CoreSize([]int{10}, []int{10, 20}) {
 				if got := strings.Join(x.warnings(t, size), ", "); got != x.want {
 					t.Errorf("%d nodes: got the warnings %q, want %q", size, got, x.want)
 				}

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	discoveryv1 "k8s.io/api/discovery/v1"
+
+	"picot.dev/picot/internal/testkit"
 )
 
 // store holds EndpointSlices, keyed by name.
@@ -52,6 +54,7 @@ func (st store) sync(t *testing.T, s *service, records map[string]record) int {
 }
 
 func TestChangeOfOnePodRewritesOnlyItsSlice(t *testing.T) {
+	testkit.SkipInCore(t, "seconds of CPU time")
 	s := &service{Service: headless()}
 	st := store{}
 	records := map[string]record{}
