@@ -131,7 +131,7 @@ downloads:
 # Runs the groups of the kind release in .ci/groups, and so says whether this commit can be released (CONTRIBUTING.md).
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null)
 release-check: clean-tree
-	@.ci/run $$(.ci/run --list release)
+	@groups=$$(.ci/run --list release) && .ci/run $$groups
 	@$(MAKE) -s clean-tree COMMIT=$(COMMIT)
 	@echo "Commit $(COMMIT) can be released if .ci/run has passed on it too."
 
