@@ -36,6 +36,7 @@ func TestClustersPluginsDeleteInReverseOrder(t *testing.T) {
 	testkit.Must(t, err)
 	// The plugin finds the configuration by a link next to its own program.
 	link := filepath.Join(filepath.Dir(self), ".picot-former-conf-dir")
+	testkit.Must(t, os.RemoveAll(link)) // an interrupted run leaves it, because make test keeps this program
 	testkit.Must(t, os.Symlink(dir, link))
 	defer os.Remove(link)
 	list := `{"name": "pods", "cniVersion": "1.0.0", "plugins": [{"type": "a"}, {"type": "b"}, {"type": "c"}]}`
