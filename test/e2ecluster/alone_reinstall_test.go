@@ -12,7 +12,8 @@ import (
 
 // The packaged chart works in any namespace, and in a cluster where some nodes cannot run picot. Running pods survive an
 // uninstall under their traffic, and get their networks back when picot is installed again. They also survive an upgrade
-// that stops the old agent first (no surge), on a node that has no room for a second agent.
+// that stops the old agent first (no surge), on a node that has no room for a second agent. A last uninstall under
+// their traffic leaves nothing.
 func TestPodsOutliveAHelmRelease(t *testing.T) {
 	c := startOn(t, "dual-stack")
 	const helm = "helm --namespace network "
@@ -36,9 +37,12 @@ EOF`)
 	c.run(t, helm+"upgrade picot "+chart+" --set upgrade.surge=false,settings.answer-rate=777"+rolledOut)
 	t.Log("upgraded")
 
-	for _, to := range pods[1:] {
-		c.run(t, "kubectl exec "+pods[0].name+" -- sh -c 'ping -i 0.02 "+to.addresses["net1"][0]+" >/dev/null 2>&1 </dev/null &'")
+	keepSending := func() {
+		for _, to := range pods[1:] {
+			c.run(t, "kubectl exec "+pods[0].name+" -- sh -c 'ping -i 0.02 "+to.addresses["net1"][0]+" >/dev/null 2>&1 </dev/null &'")
+		}
 	}
+	keepSending()
 	c.run(t, helm+`uninstall picot
 		kubectl -n network wait --for=delete pods --all --timeout=3m
 		kubectl run plain --image=busybox:1.35 -- sleep 600
@@ -51,6 +55,10 @@ EOF`)
 		t.Errorf("pods or objects were replaced: %v", difference(before, after))
 	}
 	c.pingAllPairs(t, pods)
+
+	keepSending()
+	c.run(t, helm+"uninstall picot; kubectl delete deployment picot-demo --cascade=foreground\n"+sectionsOf(t, "uninstall.md", "Delete the data"))
+	c.checkUninstalled(t)
 }
 
 // fillNode starts the pod tenant-NODE, which leaves 300m of a node's CPU unrequested, too little for a second agent.
