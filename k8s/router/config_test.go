@@ -36,11 +36,12 @@ func TestRunningRouterOpensAndReloadsByItself(t *testing.T) {
 		stop()
 		testkit.Must(t, <-ended)
 	}()
-	logged := func(text string, n int) {
+	// The router loads a file twice if it appears in the middle of a check, so the number of lines proves nothing.
+	logged := func(text string) {
 		t.Helper()
-		testkit.Until(t, "the log to report: "+text, func() bool { return s.journal.count(text) == n })
+		testkit.Until(t, "the log to report: "+text, func() bool { return s.journal.count(text) > 0 })
 	}
-	logged("stays closed", 1)
+	logged("stays closed")
 	// These frames would make an open router ready.
 	for range readyAfter + 2 {
 		if s.answers(families()[0]) {
@@ -53,10 +54,10 @@ func TestRunningRouterOpensAndReloadsByItself(t *testing.T) {
 	s.wantDrop(s.traceFlow("tcp", "192.0.2.1", 80), "it is closed")
 
 	s.write("cluster", "")
-	logged("has loaded", 1)
+	logged(`has loaded its destinations" allow=0 deny=0`)
 	s.want("tcp", "192.0.2.1", 80, "")
 	s.write("deny", "192.0.2.0/24")
-	logged("has loaded", 2)
+	logged(`has loaded its destinations" allow=0 deny=1`)
 	s.want("tcp", "192.0.2.1", 80, "nat.deny")
 	s.waitReady()
 	if s.journal.count("restored it") > 0 || s.journal.count("level=ERROR") != 1 {

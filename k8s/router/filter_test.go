@@ -22,6 +22,7 @@ import (
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // journal collects a router's log.
@@ -162,7 +163,7 @@ func (s *natSite) reaches(protocol, address string, port uint16) bool {
 			l, err = net.Listen("tcp", at(address, port))
 			return err
 		}))
-		defer l.Close()
+		defer testnet.Release(s.t, l)
 		_, err := s.dial(s.member, "tcp", at(address, port))
 		if !errors.Is(err, unix.ECONNREFUSED) {
 			testkit.Must(s.t, err)
@@ -170,7 +171,7 @@ func (s *natSite) reaches(protocol, address string, port uint16) bool {
 		return err == nil
 	}
 	server := s.listenUDP(host, at(address, port))
-	defer server.Close()
+	defer testnet.Release(s.t, server)
 	go func() {
 		if _, from, err := server.ReadFrom(make([]byte, 4000)); err == nil {
 			_, _ = server.WriteTo([]byte("answer"), from)
@@ -347,7 +348,8 @@ func TestICMPErrorsOfAllowedFlowsPassTheFilter(t *testing.T) {
 		testkit.Until(t, "the server to learn the MTU", func() bool {
 			return strings.Contains(s.node.IP(t, "route get "+f.outside+" from "+f.server), "mtu 1386")
 		})
-		testkit.Must(t, member.Close(), server.Close())
+		testnet.Release(t, member)
+		testnet.Release(t, server)
 		var late net.Conn
 		testkit.Must(t, s.node.Do(func() (err error) {
 			dialer := net.Dialer{LocalAddr: server.LocalAddr()}

@@ -118,7 +118,7 @@ func (s *site) connect(from, to *testnet.NS, dialled, listening string) (client,
 		l, err = net.Listen("tcp", listening)
 		return err
 	}))
-	defer l.Close()
+	defer testnet.Release(s.t, l)
 	client, err := s.dial(from, "tcp", dialled)
 	testkit.Must(s.t, err)
 	server, err = l.Accept()
@@ -175,6 +175,11 @@ func (s *site) answers(f side) bool {
 	s.member.IP(s.t, "neighbour flush all")
 	s.pod.IP(s.t, "neighbour flush all")
 	_, err := s.member.Try("ping", "-c1", "-W1", f.inside)
+	if err != nil {
+		// The member's kernel keeps asking after ping has ended, and waits a second after its last request. It would
+		// then fail the packets that it has queued meanwhile with EHOSTUNREACH, even if the router has opened.
+		s.member.IP(s.t, "neighbour flush all")
+	}
 	return err == nil
 }
 

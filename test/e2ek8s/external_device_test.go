@@ -168,7 +168,7 @@ func wantVLANClosed(c *kubelab.Cluster, outside *lab.Pod, n *lab.Node) {
 		in, err = net.ListenUDP("udp", net.UDPAddrFromAddrPort(to))
 		return err
 	}))
-	defer in.Close()
+	defer testnet.Release(c.T, in)
 	for _, device := range []string{"eth0.100", "eth0"} {
 		c.Sh(outside.Host, fmt.Sprintf("ip route replace %s dev %s", to.Addr(), device),
 			fmt.Sprintf("ip neigh replace %s lladdr 02:00:00:00:02:0%s dev %s", to.Addr(), n.Name[4:], device),

@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/k8s/apitest"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/kubelab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // onBothPaths runs a test twice: with AF_XDP and native SRv6, and with AF_PACKET and UDP. The test must add the
@@ -110,7 +111,7 @@ func converseByTCP(c *kubelab.Cluster, client, server kubelab.Stack, to netip.Ad
 		l, err = net.Listen("tcp", address)
 		return err
 	}))
-	defer l.Close()
+	defer testnet.Release(c.T, l)
 	testkit.Must(c.T, client.Do(func() (err error) {
 		// Turn keep-alive probes off, because some tests need the server to send the next packet.
 		v.client, err = (&net.Dialer{KeepAlive: -1}).DialContext(testkit.Context(c.T), "tcp", address)

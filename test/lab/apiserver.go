@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"syscall"
 )
 
 // APIServer is a Kubernetes API server on this machine that stores a lab's objects in place of
@@ -55,7 +56,16 @@ func (n *Node) Reach() error {
 
 // Refuse closes the node's relay to the API server, so that the agent's new connections are refused until
 // Reach is called again.
-func (n *Node) Refuse() error { return n.relay.Close() }
+func (n *Node) Refuse() error {
+	// Close alone would leave the socket listening while a child process holds a copy of it, between fork and exec.
+	raw, err := n.relay.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	var stopErr error
+	err = raw.Control(func(fd uintptr) { stopErr = syscall.Shutdown(int(fd), syscall.SHUT_RD) })
+	return errors.Join(err, stopErr, n.relay.Close())
+}
 
 // splice connects to address, and copies data between that connection and c until either one closes or ctx
 // ends.
