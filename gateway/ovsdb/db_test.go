@@ -274,20 +274,10 @@ func TestSeveralEndpoints(t *testing.T) {
 }
 
 func TestTCPRemote(t *testing.T) {
-	port := freePort(t)
+	port := testkit.ReservePort(t)
 	ovsdbtest.Start(t, ovsdbtest.NB, fmt.Sprintf("--remote=ptcp:%d:127.0.0.1", port))
 	d := run(t, Options{Database: Northbound, Remote: remote(t, fmt.Sprintf("tcp:127.0.0.1:%d", port))}, Table{Name: TableNBGlobal})
 	session(t, d)
-}
-
-func freePort(t *testing.T) int {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
 }
 
 // The message of every connection error contains the database's name and the cause.

@@ -72,7 +72,7 @@ func TestSSLRemoteAndRefusedCertificates(t *testing.T) {
 	serverCert, serverKey := good.issue(t, dir, "server")
 	clientCert, clientKey := good.issue(t, dir, "client")
 	otherCert, otherKey := bad.issue(t, dir, "other")
-	port := freePort(t)
+	port := testkit.ReservePort(t)
 	ovsdbtest.Start(t, ovsdbtest.NB, fmt.Sprintf("--remote=pssl:%d:127.0.0.1", port), "--ca-cert="+good.file, "--certificate="+serverCert, "--private-key="+serverKey)
 	for _, c := range []struct {
 		name  string
