@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -188,11 +189,14 @@ func TestLabOverlayMirror(t *testing.T) {
 	}
 	r.everyFollower("IPv4 binding", ovn.ExtIP4, ovn.ExtMAC, udns...)
 	r.everyFollower("IPv6 binding", ovn.ExtIP6, ovn.ExtMAC, udns...)
-	rows := r.sb()
-	for _, u := range udns {
-		if _, own := rows[gr(u)+" "+ovn.NodeIP4]; own && r.c.counters.MirrorWrites[0].Load() > 2*n {
-			t.Errorf("the node's own address was mirrored to %s", u)
+	// The routers share the node's address, and may learn it from each other's announcements. Only the UUID tells such
+	// a row from a copy.
+	for row := range strings.FieldsSeq(r.Run("ovn-sbctl", "--bare", "--columns=_uuid", "find", "MAC_Binding", `ip="`+ovn.NodeIP4+`"`)) {
+		if db.Owned(row) {
+			t.Errorf("the node's own address was mirrored:\n%s", r.Run("ovn-sbctl", "list", "MAC_Binding", row))
 		}
+	}
+	for _, u := range udns {
 		if !r.Ping(u, ovn.ExtIP4, 2) || !r.Ping(u, ovn.ExtIP6, 2) {
 			t.Errorf("network %s loses packets", u)
 		}
@@ -380,9 +384,10 @@ func TestLabStaticAndRedesignation(t *testing.T) {
 			}
 			return nil
 		})
-		var before string
+		var before, learned string
 		r.until("the old process is done", func() error {
 			was := before
+			learned = r.learnedRows()
 			before = r.allStatic() + r.ownFlows("breth0") + r.ownFlows("br-up1")
 			r.settle(t)
 			if before != was {
@@ -396,17 +401,47 @@ func TestLabStaticAndRedesignation(t *testing.T) {
 		if after := r.allStatic() + r.ownFlows("breth0") + r.ownFlows("br-up1"); after != before {
 			t.Errorf("before:\n%s\nafter:\n%s", before, after)
 		}
-		if n := r.writes() + r.c.counters.FlowsAdded.Load() + r.c.counters.FlowsDeleted.Load(); n != 0 {
-			t.Errorf("the new process wrote %d rows and flows, want 0", n)
+		if n := r.c.counters.FlowsAdded.Load() + r.c.counters.FlowsDeleted.Load(); n != 0 {
+			t.Errorf("the new process wrote %d flows, want 0", n)
 		}
+		r.wantNoWrites(t, rowWrites{}, learned)
 	})
 }
 
-func (r *labRig) writes() (n uint64) {
+// rowWrites counts picot's writes to Static_MAC_Binding and to MAC_Binding.
+type rowWrites struct{ static, copies uint64 }
+
+func (r *labRig) written() (w rowWrites) {
 	for i := range r.c.counters.StaticWrites {
-		n += r.c.counters.StaticWrites[i].Load() + r.c.counters.MirrorWrites[i].Load()
+		w.static += r.c.counters.StaticWrites[i].Load()
+		w.copies += r.c.counters.MirrorWrites[i].Load()
 	}
-	return n
+	return w
+}
+
+func (r *labRig) writes() uint64 {
+	w := r.written()
+	return w.static + w.copies
+}
+
+// wantNoWrites fails the test if picot has written a row without a reason. The external host solicits its neighbours by
+// itself, and picot must copy what a router learns from that. So copies may change if the learned rows have changed.
+func (r *labRig) wantNoWrites(t *testing.T, before rowWrites, learned string) {
+	t.Helper()
+	now := r.written()
+	if now.static != before.static || (now.copies != before.copies && r.learnedRows() == learned) {
+		t.Errorf("picot wrote %d static rows and %d copies for a restart that lost nothing", now.static-before.static, now.copies-before.copies)
+	}
+}
+
+// learnedRows returns the MAC_Binding rows that the routers have inserted themselves, as sorted text.
+func (r *labRig) learnedRows() string {
+	r.t.Helper()
+	csv := r.Run("ovn-sbctl", "--format=csv", "--no-headings", "--columns=_uuid,mac,timestamp", "list", "MAC_Binding")
+	return strings.Join(slices.DeleteFunc(slices.Sorted(strings.FieldsSeq(csv)), func(row string) bool {
+		uuid, _, _ := strings.Cut(row, ",")
+		return db.Owned(uuid)
+	}), "\n")
 }
 
 // After the databases and the switch are killed and restarted, picot restores its rows and flows. picot
@@ -438,7 +473,9 @@ func TestLabRestarts(t *testing.T) {
 	}
 	r.until("static rows", statics)
 	testkit.Until(t, "the controller to count a static and a copied row for each network", func() bool { return r.writes() >= 2*n })
-	writes := r.writes()
+	learned := r.learnedRows()
+	r.settle(t)
+	before := r.written()
 
 	r.Script("restart", "ovsdb-nb")
 	r.Script("restart", "ovsdb-sb")
@@ -451,9 +488,7 @@ func TestLabRestarts(t *testing.T) {
 	r.until("static rows", statics)
 	r.everyFollower("after both databases came back", ovn.ExtIP4, ovn.ExtMAC, udns...)
 	r.settle(t)
-	if now := r.writes(); now != writes {
-		t.Errorf("%d rows written for a restart that lost nothing", now-writes)
-	}
+	r.wantNoWrites(t, before, learned)
 
 	flows := r.ownFlows("breth0")
 	r.Script("restart", "ovs-vswitchd")
