@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -22,14 +21,9 @@ import (
 	"picot.dev/picot/internal/nlwatch"
 )
 
-const (
-	// timeout limits one exchange with the kernel. The library waits for one answer to each message of a
-	// transaction, but the kernel sends only one answer if it refuses the whole transaction.
-	timeout = 5 * time.Second
-	// bufferSize is the size in bytes of the netlink socket's buffers. They must hold a whole transaction and its
-	// answers, and the default is too small for about 100 rules.
-	bufferSize = 16 << 20
-)
+// bufferSize is the size in bytes of the netlink socket's buffers. They must hold a whole transaction and its answers,
+// and the default is too small for about 100 rules.
+const bufferSize = 16 << 20
 
 // Table is the whole content of a table. Its name must begin with "picot-".
 type Table struct {
@@ -65,10 +59,12 @@ type Rule struct {
 	Exprs   []expr.Any
 }
 
+// connect sets no deadline. The library reads only the answers that the kernel has already queued, and after a deadline
+// it would repeat the failing read for ever.
 func connect() *nftables.Conn {
 	// New fails only for a lasting connection. This one opens a socket for each exchange.
 	c, _ := nftables.New(nftables.WithSockOptions(func(c *netlink.Conn) error {
-		return errors.Join(c.SetDeadline(time.Now().Add(timeout)), c.SetReadBuffer(bufferSize), c.SetWriteBuffer(bufferSize))
+		return errors.Join(c.SetReadBuffer(bufferSize), c.SetWriteBuffer(bufferSize))
 	}))
 	return c
 }
@@ -108,10 +104,6 @@ func (t Table) replace(c *nftables.Conn) {
 // Append adds the rules of t to the kernel's table, which keeps the rules that it has. It creates a missing table or
 // chain.
 func Append(t Table) error {
-	// A kernel without nf_tables refuses this request at once. A transaction would last until its timeout.
-	if _, err := Names(); err != nil {
-		return err
-	}
 	c := connect()
 	t.add(c)
 	if err := c.Flush(); err != nil {

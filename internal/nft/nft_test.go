@@ -3,6 +3,7 @@
 package nft
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -49,6 +50,29 @@ func TestOnlyTheNameOfItsTableMakesAChangeOneOfPicot(t *testing.T) {
 				t.Errorf("change %d of table %s: one of its %d datagrams concerns picot: %t, want %t", i, name, len(datagrams), got, want)
 			}
 		}
+	}
+}
+
+// The kernel sends a single error if it refuses a whole transaction, as it does without nf_tables or without the
+// capability NET_ADMIN. Waiting for an answer to each message would never end.
+func TestRefusalOfAWholeTransactionIsReported(t *testing.T) {
+	testkit.RequireRoot(t)
+	ns, err := netns.New()
+	testkit.Must(t, err)
+	defer ns.Close()
+	input := Chain{Name: "input", Type: nftables.ChainTypeFilter, Hook: nftables.ChainHookInput, Rules: []Rule{{Exprs: []expr.Any{&expr.Counter{}}}}}
+	testkit.Must(t, ns.Do(func() error {
+		thread := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
+		var all [2]unix.CapUserData
+		testkit.Must(t, unix.Capget(&thread, &all[0]))
+		fewer := all
+		fewer[0].Effective &^= 1 << unix.CAP_NET_ADMIN
+		testkit.Must(t, unix.Capset(&thread, &fewer[0]))
+		err = Append(Table{Family: nftables.TableFamilyIPv4, Name: "picot-test", Chains: []Chain{input}})
+		return unix.Capset(&thread, &all[0])
+	}))
+	if !errors.Is(err, unix.EPERM) {
+		t.Errorf("got the error %v, want EPERM", err)
 	}
 }
 

@@ -81,8 +81,7 @@ func (s Set) Lookup() expr.Any { return &expr.Lookup{SourceRegister: 1, SetName:
 // fill creates the set in the kernel. It uses many small transactions, because a container with a user namespace
 // cannot enlarge a socket's buffer beyond net.core.wmem_max.
 func (s Set) fill(table *nftables.Table, exists bool) error {
-	// Without an ID, the library would increment a global variable.
-	set := &nftables.Set{Table: table, ID: 1, Name: s.name, Constant: true, Interval: true, KeyType: nftables.TypeIP6Addr}
+	set := &nftables.Set{Table: table, Name: s.name, Constant: true, Interval: true, KeyType: nftables.TypeIP6Addr}
 	if s.Is4() {
 		set.KeyType = nftables.TypeIPAddr
 	}
