@@ -123,6 +123,7 @@ func TestGroupsRunByKindAndReportTheirResults(t *testing.T) {
 		stub() { printf '#!/bin/sh\n%s\n' "$2" >"$1" && chmod +x "$1"; }
 		stub scripts/test true
 		stub stubs/id 'echo 0'
+		stub stubs/go true
 		stub stubs/micromamba false
 		stub stubs/make "case \$1 in downloads | apiserver | kubernetes) ;; *) exec $(command -v make) \"\$@\" ;; esac"
 		PATH=$PWD/stubs:$PATH
