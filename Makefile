@@ -38,7 +38,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate generate-bpf check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short test-guides release-check clean-tree
-.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack previous-release test-upgrade test-alwaysqueue check-release test-rest-units test-rest-e2e
+.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack previous-release test-upgrade test-alwaysqueue check-release
 
 .DEFAULT_GOAL := help
 help:
@@ -261,12 +261,14 @@ SUITE = trixie
 test-fresh: can-build needs-fresh
 	test/lab/fresh/run -s $(SUITE)
 
-# test-all runs all tests in their large sizes (testkit.Long). test-rest runs all that make test leaves out, and
-# test-rest-units and test-rest-e2e are its two halves.
+# test-all runs all tests in their large sizes (testkit.Long). test-rest runs all that make test leaves out, which
+# is the sum of REST_PARTS.
 test-all: needs-test needs-test-rest needs-test-cluster $(TEST_PROGRAMS)
 	PICOT_LONG=1 scripts/test all
 
-test-rest test-rest-units test-rest-e2e: test-%: needs-test needs-test-rest $(TEST_PROGRAMS)
+REST_PARTS = test-rest-units test-rest-agents test-rest-k8s test-rest-lan test-rest-harness
+.PHONY: $(REST_PARTS)
+test-rest $(REST_PARTS): test-%: needs-test needs-test-rest $(TEST_PROGRAMS)
 	scripts/test $*
 
 # The tests of the manifests, the validation rules and the admission policies, on the oldest Kubernetes that picot supports.

@@ -98,6 +98,18 @@ func TestEachGuideBelongsToAGroup(t *testing.T) {
 	wantEachOnce(t, slices.Compact(pages), valuesOf(t, "PAGES"), "name it in the PAGES of one group of .ci/groups")
 }
 
+func TestEachPartOfTestRestBelongsToAGroup(t *testing.T) {
+	parts := regexp.MustCompile(`(?m)^e2e_parts=\((.+)\)$`).FindStringSubmatch(textOf(t, filepath.Join(root(), "scripts/test")))
+	if parts == nil {
+		t.Fatal("scripts/test has no list e2e_parts")
+	}
+	var named []string
+	for _, m := range regexp.MustCompile(`\btest-rest-(\w+)`).FindAllStringSubmatch(groupRows(t), -1) {
+		named = append(named, m[1])
+	}
+	wantEachOnce(t, strings.Fields("units "+parts[1]), named, "give it one group in .ci/groups")
+}
+
 func TestEachGroupHasAKindAndIsExplained(t *testing.T) {
 	contributing := textOf(t, filepath.Join(root(), "CONTRIBUTING.md"))
 	for _, m := range regexp.MustCompile(`(?m)^(\S+) +(\S+)`).FindAllStringSubmatch(groupRows(t), -1) {
