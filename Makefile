@@ -38,7 +38,7 @@ EPOCH = $(or $(shell git log -1 --format=%ct 2>/dev/null),0)
 .PHONY: help build build-release build-amd64 build-arm64 image lab-programs chart cluster cluster-down test-cluster profile test test-all test-rest test-kernels chaos chaos-bridge planted simulate fleet soak fuzz demo demo-k8s demo-gateway demo-programs lint generate generate-bpf check-generated check-reproducible check-vulnerabilities bench bench-full bench-check bench-gateway bench-k8s clean apiserver ovn
 .PHONY: kind cyclonus cluster-stock test-stock kubernetes coredns downloads test-cluster-short test-srv6 test-arm64 check-format check-workflows release test-release manifests plugins
 .PHONY: helm kubectl cni-plugins test-kind check-macos test-race test-race-short test-kernels-short test-guides release-check clean-tree
-.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack previous-release test-upgrade test-alwaysqueue check-release
+.PHONY: docs test-oldest test-fresh check-arm64 can-build can-be-root can-pack previous-release test-upgrade test-alwaysqueue check-release known-tests
 
 .DEFAULT_GOAL := help
 help:
@@ -49,6 +49,7 @@ help:
 	@echo 'make test          run the unit tests and the main end-to-end tests'
 	@echo 'make bench         measure picot on this machine, beside a Linux bridge'
 	@echo 'make test-rest     run the other tests: with the race detector, an API server and OVN'
+	@echo 'make release-check run the long checks of .ci/groups; .ci/run runs those of CI'
 	@echo 'make lint          check the formatting, and run the linters'
 	@echo 'make generate      regenerate the CRDs, manifests and reference pages'
 	@echo 'make generate-bpf  compile the BPF objects again, after a change to their C source'
@@ -227,8 +228,13 @@ cluster-down:
 # these tests. All of them together take hours, so .ci/groups divides them by subject. They need an idle machine.
 test-cluster: SELECTION = $(if $(TESTS),-run '^($(shell echo $(TESTS) | tr ' ' '|'))$$',-skip '$(OWN_TARGETS)')
 test-cluster: OWN_TARGETS = ^(TestGuides|TestInstallAndUpgrade|TestStockNode.*|TestRelease|TestMigrationTimes)$$
-test-cluster: needs-cluster needs-test-cluster kubernetes
+test-cluster: known-tests needs-cluster needs-test-cluster kubernetes
 	PICOT_TEST_CLUSTER=1 $(GO) test ./test/e2ecluster -count=1 -v -timeout 4h -parallel 7 $(SELECTION)
+
+# go test succeeds if a name matches no test.
+known-tests:
+	@for name in $(TESTS); do grep -qF "func $$name(" test/e2ecluster/*_test.go || \
+		{ echo "test/e2ecluster has no test $$name: use the names in .ci/groups, with spaces between them" >&2; exit 1; }; done
 
 # Pastes the commands of the README and the guides into real clusters (test/guides), first without Multus and then with it.
 # PAGES='names networks#set-the-mtu' follows only these pages or tasks, and their prerequisites.

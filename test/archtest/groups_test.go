@@ -43,8 +43,8 @@ func groupRows(t *testing.T) string {
 
 // valuesOf returns the words that the groups' commands assign to a variable of make.
 func valuesOf(t *testing.T, variable string) (words []string) {
-	for _, m := range regexp.MustCompile(`\b`+variable+`='([^']*)'`).FindAllStringSubmatch(groupRows(t), -1) {
-		words = append(words, strings.Fields(m[1])...)
+	for _, m := range regexp.MustCompile(`\b`+variable+`=('[^']*'|\S+)`).FindAllStringSubmatch(groupRows(t), -1) {
+		words = append(words, strings.Fields(strings.Trim(m[1], "'"))...)
 	}
 	return words
 }
@@ -85,7 +85,7 @@ func TestEachClusterTestBelongsToAGroup(t *testing.T) {
 	for test := range ungrouped {
 		named = append(named, test)
 	}
-	wantEachOnce(t, tests, named, "name it in one group of .ci/groups, or give the reason in ungrouped")
+	wantEachOnce(t, tests, named, "name it in one group of .ci/groups, or give the reason in ungrouped of test/archtest/groups_test.go")
 }
 
 // Package guides checks that each block has a plan, or a reason why it has none.
@@ -110,13 +110,9 @@ func TestEachPartOfTestRestBelongsToAGroup(t *testing.T) {
 	wantEachOnce(t, strings.Fields("units "+parts[1]), named, "give it one group in .ci/groups")
 }
 
-func TestEachGroupHasAKindAndIsExplained(t *testing.T) {
+func TestContributingSaysWhenToRunEachGroup(t *testing.T) {
 	contributing := textOf(t, filepath.Join(root(), "CONTRIBUTING.md"))
-	for _, m := range regexp.MustCompile(`(?m)^(\S+) +(\S+)`).FindAllStringSubmatch(groupRows(t), -1) {
-		name, kind := m[1], m[2]
-		if kind != "ci" && kind != "release" {
-			t.Errorf("the group %s has the kind %q, want ci or release", name, kind)
-		}
+	for _, name := range regexp.MustCompile(`(?m)^\S+`).FindAllString(groupRows(t), -1) {
 		if !strings.Contains(contributing, "`"+name+"`") {
 			t.Errorf("CONTRIBUTING.md does not say when to run the group %s", name)
 		}
@@ -155,6 +151,11 @@ func TestGroupsRunByKindAndReportTheirResults(t *testing.T) {
 		{"one group", ".ci/run c", false, `ran c alone\nok` + time + `c\n`, "ran a"},
 		{"a typo", ".ci/run a d", true, `unknown group 'd': want one of a lint b c`, "ran a"},
 		{"a list", ".ci/run --list release", false, `\Ab\nc\n\z`, "ran"},
+		{"CRLF", `sed -i 's/$/\r/' .ci/groups; .ci/run c`, false, `ran c alone\n`, "\r"},
+		{"a misspelt kind", "echo 'd relase true' >>.ci/groups; .ci/run a", true, `the group d needs the kind`, "ran a"},
+		{"no command", "echo 'd ci' >>.ci/groups; .ci/run a", true, `the group d needs .* a command`, "ran a"},
+		{"a repeated name", "printf 'a ci true' >>.ci/groups; .ci/run a", true, `two groups named a`, "ran a"},
+		{"a misspelt test", "make test-cluster TESTS=TestNat", true, `has no test TestNat`, "go test"},
 		{"a release", "make release-check", false, `ok` + time + `b\n.*ran c alone.*can be released`, "ran a"},
 		{"another build", "PICOT_BINARY=old make release-check", false, `ran c alone`, "old\n"},
 		{"a failure", "B=false make release-check", true, `ran c.*FAILED` + time + `b\n`, "can be released"},
