@@ -35,7 +35,7 @@ func Destinations(n *model.Network, addresses []netip.Addr) iter.Seq2[netip.Pref
 			if p.Bits() == 0 || i == len(own) || !p.Contains(own[i].Addr()) {
 				return yield(p, via)
 			}
-			lower, upper := Halves(p)
+			lower, upper := halves(p)
 			return visit(lower) && visit(upper)
 		}
 		for _, r := range n.Routes {
@@ -80,8 +80,8 @@ func served(n *model.Network, addresses []netip.Addr) (own []netip.Prefix) {
 	return own
 }
 
-// Halves splits a prefix of more than one address into two. The host bits of p must be zero.
-func Halves(p netip.Prefix) (lower, upper netip.Prefix) {
+// halves splits a prefix of more than one address into two. The host bits of p must be zero.
+func halves(p netip.Prefix) (lower, upper netip.Prefix) {
 	b := p.Addr().AsSlice()
 	b[p.Bits()/8] |= 0x80 >> (p.Bits() % 8)
 	a, _ := netip.AddrFromSlice(b)

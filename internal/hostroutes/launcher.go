@@ -36,7 +36,7 @@ func (o Offer) ForLauncher(address netip.Prefix) Offer {
 // around returns the parts of r that do not contain the address, and to which no longer route applies.
 func (o Offer) around(r model.Route, address netip.Prefix) (parts []model.Route) {
 	for rest := r.To; rest != address.Masked() && !rest.IsSingleIP(); {
-		part, other := Halves(rest)
+		part, other := halves(rest)
 		if part.Contains(address.Addr()) {
 			part, other = other, part
 		}

@@ -31,7 +31,8 @@ func (r *Router) routeEgress() (written []string, err error) {
 		if p.Addr().Is4() {
 			rule.Family = netlink.FAMILY_V4
 		}
-		routes, err := netlink.RouteListFiltered(rule.Family, &netlink.Route{LinkIndex: r.cluster.index}, netlink.RT_FILTER_OIF)
+		ofAnyTable := &netlink.Route{LinkIndex: r.cluster.index, Table: unix.RT_TABLE_UNSPEC}
+		routes, err := netlink.RouteListFiltered(rule.Family, ofAnyTable, netlink.RT_FILTER_OIF|netlink.RT_FILTER_TABLE)
 		if err != nil {
 			return written, fmt.Errorf("list the routes of %s: %w", ClusterInterface, err)
 		}
@@ -39,6 +40,8 @@ func (r *Router) routeEgress() (written []string, err error) {
 		if err != nil {
 			return written, fmt.Errorf("list routing table %d: %w", egressTable, err)
 		}
+		// Under some versions of Multus, the CNI plugin keeps the default route of eth0 in the table default.
+		routes = slices.DeleteFunc(routes, func(o netlink.Route) bool { return o.Table != unix.RT_TABLE_MAIN && o.Table != unix.RT_TABLE_DEFAULT })
 		// No link-local packet is forwarded, and the kernel may add that route after the router's start.
 		routes = slices.DeleteFunc(routes, func(o netlink.Route) bool { return o.Dst.String() == "fe80::/64" })
 		for i, route := range routes {

@@ -226,6 +226,21 @@ func TestNetworksRoutesInThePodDoNotCaptureTheClustersAddresses(t *testing.T) {
 	}
 }
 
+// The CNI plugin moves the default routes of eth0 there, if the router asks for those of its network under Multus 4.1.
+func TestRouterFindsTheClustersRoutesInTheTableDefault(t *testing.T) {
+	s := newSite(t, 1386)
+	for _, f := range families() {
+		s.pod.IP(t, "route del default via "+f.node)
+		s.pod.IP(t, "route add default via "+f.node+" table default")
+	}
+	s.pod.IP(t, "route add default via 10.30.0.1")
+	s.pod.IP(t, "route add default via fd00:30::1")
+	s.open()
+	for _, f := range families() {
+		s.pod.WantPath(t, f.server+" from "+f.member+" iif net1", "via "+f.node+" dev eth0")
+	}
+}
+
 func TestSenderOfALongReplyLearnsTheNetworksMTU(t *testing.T) {
 	s := newSite(t, 1386)
 	s.open()

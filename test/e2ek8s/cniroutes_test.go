@@ -14,9 +14,7 @@ import (
 func wantPaths(t *testing.T, s *kubelab.Sandbox, paths map[string]string) {
 	t.Helper()
 	for args, want := range paths {
-		if got := s.IP(t, "route get "+args); !strings.Contains(got, want) {
-			t.Errorf("route to %s: %q, want %q", args, got, want)
-		}
+		s.WantPath(t, args, want)
 	}
 }
 
@@ -36,15 +34,7 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 	} {
 		s.IP(t, args)
 	}
-	routing := func() (all string) {
-		for line := range strings.Lines(s.IP(t, "route show table all") + "\n" + s.IP(t, "-4 rule") + "\n" + s.IP(t, "-6 rule")) {
-			if !strings.Contains(line, "table local") { // the kernel adds local routes asynchronously
-				all += strings.TrimSpace(strings.Replace(line, " linkdown", "", 1)) + "\n"
-			}
-		}
-		return all
-	}
-	before := routing()
+	before := s.Routing(t)
 	list := r.Config("1.1.0", `"network": "red", "isDefaultGateway": true`)
 	_, err := r.Add(list, s)
 	testkit.Must(t, err)
@@ -53,7 +43,7 @@ func TestCNIDefaultGatewayReplacesThatOfEth0(t *testing.T) {
 		"192.0.2.1 from 10.88.0.2": "via 169.254.1.1 dev eth0", "2001:db8::1 from fd88::2": "via fd88::1 dev eth0", "fd88::7": "dev eth0",
 	})
 	testkit.Must(t, r.Configured(list, s), r.Del(list, s))
-	if after := routing(); after != before {
+	if after := s.Routing(t); after != before {
 		t.Errorf("after DEL:\n%s\nbefore ADD:\n%s", after, before)
 	}
 }

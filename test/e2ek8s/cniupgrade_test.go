@@ -21,9 +21,8 @@ exec %q 2>>%q
 // buildsLab is a LAN whose nodes have the CNI plugins of two builds.
 type buildsLab struct {
 	leaseLab
-	plugins  map[string]string // the directory of each build's plugin
-	warnings string            // the file with the standard error of both plugins
-	peer     string            // the address of a pod in the Network red on node2
+	plugins map[string]string // the directory of each build's plugin
+	peer    string            // the address of a pod in the Network red on node2
 }
 
 // mixedPod is a pod that one build's plugin attaches, and that a possibly different one detaches.
@@ -38,12 +37,9 @@ type mixedPod struct {
 
 // During an upgrade or a rollback, a node's plugin and agent are replaced at different times, and pods outlive both.
 func TestCNIPluginAndAgentOfDifferentBuilds(t *testing.T) {
-	previous := os.Getenv("PICOT_PREVIOUS_BUILD")
-	if previous == "" {
-		t.Skip("set PICOT_PREVIOUS_BUILD to the program picot of the previous release, with picot-cni in the same directory")
-	}
+	previous := previousBuild(t)
 	t.Parallel()
-	l := newBuildsLab(t, filepath.Join(filepath.Dir(previous), "picot-cni"))
+	l := newBuildsLab(t, previous)
 	l.wantAgent(previous)
 	for round, next := range []string{kubelab.Picot(), previous} {
 		var pods []mixedPod
@@ -59,23 +55,38 @@ func TestCNIPluginAndAgentOfDifferentBuilds(t *testing.T) {
 			l.detach(p)
 		}
 	}
-	if text, _ := os.ReadFile(l.warnings); len(text) > 0 {
-		t.Errorf("the plugins have warned:\n%s", text)
-	}
 }
 
-func newBuildsLab(t *testing.T, previousPlugin string) buildsLab {
-	l := buildsLab{
-		lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{},
-		plugins:  map[string]string{},
-		warnings: filepath.Join(t.TempDir(), "warnings"),
+// previousBuild returns the program picot of the previous release, or skips the test.
+func previousBuild(t *testing.T) string {
+	previous := os.Getenv("PICOT_PREVIOUS_BUILD")
+	if previous == "" {
+		t.Skip("set PICOT_PREVIOUS_BUILD to the program picot of the previous release, with picot-cni in the same directory")
 	}
-	for build, program := range map[string]string{"previous": previousPlugin, "current": filepath.Join(kubelab.PluginDir(), "picot")} {
+	return previous
+}
+
+// pluginsOfBothBuilds returns the directory of each build's plugin. The test fails if a plugin warns.
+func pluginsOfBothBuilds(t *testing.T, previous string) map[string]string {
+	plugins := map[string]string{}
+	warnings := filepath.Join(t.TempDir(), "warnings")
+	programs := map[string]string{"previous": filepath.Join(filepath.Dir(previous), "picot-cni"), "current": filepath.Join(kubelab.PluginDir(), "picot")}
+	for build, program := range programs {
 		_, err := os.Stat(program)
 		testkit.Must(t, err)
-		l.plugins[build] = t.TempDir()
-		testkit.WriteProgram(t, filepath.Join(l.plugins[build], "picot"), fmt.Appendf(nil, loggingPlugin, program, l.warnings))
+		plugins[build] = t.TempDir()
+		testkit.WriteProgram(t, filepath.Join(plugins[build], "picot"), fmt.Appendf(nil, loggingPlugin, program, warnings))
 	}
+	t.Cleanup(func() {
+		if text, _ := os.ReadFile(warnings); len(text) > 0 {
+			t.Errorf("the plugins have warned:\n%s", text)
+		}
+	})
+	return plugins
+}
+
+func newBuildsLab(t *testing.T, previous string) buildsLab {
+	l := buildsLab{lanLab: newLANLab(t, false), dir: t.TempDir(), released: &sync.Map{}, plugins: pluginsOfBothBuilds(t, previous)}
 	l.prepareLeases()
 	l.startDaemon()
 	l.AddRed()

@@ -12,6 +12,7 @@ import (
 
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab/kubelab"
+	"picot.dev/picot/test/lab/testnet"
 )
 
 // defaultRouteRequest is a value of default-route, and the paths that a pod with it has without Multus.
@@ -98,6 +99,7 @@ func TestDefaultRouteOfMultusDoesNotDependOnItsVersion(t *testing.T) {
 				"10.96.0.1": eth0Path4, "192.0.2.1 from 10.88.0.2": eth0Path4, "2001:db8::1 from fd88::2": eth0Path6,
 			})
 			testkit.Must(t, r.Del(list, s))
+			wantPaths(t, s, map[string]string{far4: eth0Path4, far6: eth0Path6})
 		}
 	}
 	for remedy, x := range map[string]defaultRouteRequest{
@@ -109,4 +111,21 @@ func TestDefaultRouteOfMultusDoesNotDependOnItsVersion(t *testing.T) {
 		_, err := r.Add(r.Config("1.0.0", fmt.Sprintf(`"network": %q%s`, x.network, x.fields)), r.NewSandbox(fmt.Sprint("refused", len(remedy)), x.annotations()))
 		wantCode(t, remedy, err, types.ErrInvalidNetworkConfig, remedy)
 	}
+}
+
+// Multus 4.1.4 deletes the default routes of each interface that has not asked for them. The replies from such an
+// interface's address still go to its gateway.
+func TestRepliesDoNotDependOnADefaultRouteThatMultusDeletes(t *testing.T) {
+	t.Parallel()
+	c := newDefaultRouteCluster(t)
+	r := c.Runtime(c.N1)
+	s := r.NewSandbox("two", `k8s.v1.cni.cncf.io/networks: '[{"name": "four"}, {"name": "other", "default-route": ["10.88.0.9"]}]'`)
+	kubelab.ConnectCluster(t, s, testnet.New(t, "outside"), 0)
+	s.IP(t, "-4 route flush exact 0.0.0.0/0")
+	s.IP(t, "-6 route flush exact ::/0")
+	result, err := r.Add(r.Config("1.0.0", `"network": "four", "isDefaultGateway": true`), s)
+	testkit.Must(t, err)
+	s.IP(t, "-4 route flush exact 0.0.0.0/0")
+	s.IP(t, "route add default via 10.88.0.9") // this stands for the route of the second interface
+	wantPaths(t, s, map[string]string{far4: "via 10.88.0.9", far4 + " from " + result.IPs[0].Address.IP.String(): "via 10.0.0.1 dev net1"})
 }

@@ -127,6 +127,9 @@ type Attachment struct {
 	// MultusDefaultRoute is true if the pod asks for those in Multus' annotation. Multus may then delete default routes
 	// before and after ADD.
 	MultusDefaultRoute bool `json:"multusDefaultRoute,omitempty"`
+	// MultusOtherDefaultRoute is true if that annotation asks for the default routes of another interface. Multus may then
+	// delete those of this interface after ADD.
+	MultusOtherDefaultRoute bool `json:"multusOtherDefaultRoute,omitempty"`
 	// IPAMRoutes are the routes that an IPAM plugin returned. The agent gives them to a guest by DHCP.
 	IPAMRoutes []Route `json:"ipamRoutes,omitempty"`
 	// NetworkRoutes are the Network's routes for this pod. Only the response to PathAttach has them.

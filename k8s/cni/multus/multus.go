@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -63,6 +64,11 @@ func RequestFor(annotations map[string]string, ifname string) Request {
 		return Request{Bandwidth: list[0].Bandwidth}
 	}
 	return Request{}
+}
+
+// HasDefaultRoute reports whether a pod with these annotations asks Multus for the default routes of any interface.
+func HasDefaultRoute(annotations map[string]string) bool {
+	return slices.ContainsFunc(requestsIn(annotations[Annotation]), func(r Request) bool { return r.DefaultRoute != nil })
 }
 
 func requestsIn(text string) (list []Request) {

@@ -51,6 +51,9 @@ func TestDefaultRouteBelongsToOneInterface(t *testing.T) {
 		if got := RequestFor(map[string]string{Annotation: text}, "net1").DefaultRoute != nil; got != want {
 			t.Errorf("%s: net1 has the default route: %t, want the opposite", text, got)
 		}
+		if got := HasDefaultRoute(map[string]string{Annotation: text}); got != (text != "red") {
+			t.Errorf("%s: some interface has the default route: %t, want the opposite", text, got)
+		}
 	}
 }
 

@@ -123,9 +123,7 @@ func (s *setup) checkNoIPs() error {
 func (s *setup) checkPlan() error {
 	for _, a := range s.attachments {
 		byIPAM := s.usesDHCP() || slices.ContainsFunc(a.IPAMRoutes, func(r cniapi.Route) bool { return r.Dst.Bits() == 0 })
-		// In Multus' annotation, the empty list also makes room for a route from a LAN's router or the pod's own DHCP client.
-		byPod := a.MultusDefaultRoute && (a.SLAAC || len(a.Prefixes)+len(a.Addresses) == 0)
-		if a.DefaultRoute && len(a.Gateways) == 0 && !byIPAM && !byPod {
+		if a.DefaultRoute && len(a.Gateways) == 0 && !byIPAM && !podAddsDefaultRoute(&a) {
 			remedy := "set spec.gateway of Network " + a.Network
 			if a.Assigned {
 				remedy = "set a gateway in ipam of the network configuration " + s.Name

@@ -9,11 +9,13 @@ import (
 	"net/netip"
 	"slices"
 
+	"github.com/containernetworking/plugins/pkg/netlinksafe"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/internal/netdev"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/router"
 )
 
@@ -22,14 +24,100 @@ import (
 //
 //   - It deletes the default routes of the plugin's interface in both families, even if the pod has asked for only
 //     one. Some versions, such as 4.2.3, fail to find these routes, and delete nothing.
-//   - It adds a default route via each listed gateway, without the flag onlink.
+//   - It adds a default route via each listed gateway, without the flag onlink. For the empty list it adds none.
 //
-// The pod must get the same paths as without Multus in each case. So the plugin restores the default routes of eth0, and
-// always adds the two halves of its own, which Multus leaves alone.
+// The pod must get the same paths as without Multus in each case. So the plugin restores the default routes of eth0. If
+// Multus has deleted those, it will also delete picot's. But it sees only the main table. So the plugin then keeps the
+// routes of that family in the table default, which the kernel reads after the main table: first picot's, then the others.
 
-// restoredMetric is the metric of a restored default route. It differs from the kernel's defaults, which Multus uses
-// for its own routes.
-const restoredMetric = networkMetric
+const (
+	// restoredMetric is the metric of a restored default route. It differs from the kernel's defaults, which Multus uses
+	// for its own routes.
+	restoredMetric = networkMetric
+	// restoredProtocol marks a restored default route.
+	restoredProtocol = 113
+	// defaultRulePriority is the priority of the kernel's IPv4 rule for the table default. IPv6 has no such rule.
+	defaultRulePriority = 32767
+)
+
+// podAddsDefaultRoute reports whether the empty list in Multus' annotation may be meant to make room for a route from a
+// LAN's router, or from the pod's own DHCP client.
+func podAddsDefaultRoute(a *cniapi.Attachment) bool {
+	return a.MultusDefaultRoute && a.DefaultRoute && (a.SLAAC || len(a.Prefixes)+len(a.Addresses) == 0)
+}
+
+// multusDeletes reports whether Multus may delete the default routes of an interface after ADD. The evidence is that
+// eth0 has lost its own. Call it in the pod's network namespace.
+func multusDeletes(a *cniapi.Attachment) (bool, error) {
+	if !a.MultusDefaultRoute && !a.MultusOtherDefaultRoute {
+		return false, nil
+	}
+	primary, err := netdev.LinkByName(router.ClusterInterface)
+	if errors.Is(err, unix.ENODEV) || a.Interface == router.ClusterInterface {
+		return a.MultusDefaultRoute, nil // there is no evidence, and the route that the pod asks for must survive
+	} else if err != nil {
+		return false, fmt.Errorf("find %s in the pod: %w", router.ClusterInterface, err)
+	}
+	routes, err := defaultRoutes()
+	return !slices.ContainsFunc(routes, func(r netlink.Route) bool {
+		cameBack := r.Protocol == restoredProtocol || r.Protocol == unix.RTPROT_RA
+		return r.LinkIndex == primary.Attrs().Index && !cameBack
+	}), err
+}
+
+// overrideDespiteMultus is like overrideDefaultRoutes, for a route that Multus may delete from the main table. Call it in
+// the pod's network namespace.
+func overrideDespiteMultus(route netlink.Route) error {
+	rivals, err := rivalsOf(route)
+	if err != nil {
+		return err
+	}
+	if route.Dst.IP.To4() == nil {
+		if err := netlink.RuleAdd(defaultRule()); err != nil && !errors.Is(err, unix.EEXIST) {
+			return fmt.Errorf("add the IPv6 rule for the table default: %w", err)
+		}
+	}
+	route = asOverride(route)
+	reserve := route
+	reserve.Table = unix.RT_TABLE_DEFAULT
+	// In the main table, the route would precede the reserve of an earlier interface.
+	if err := addWithFreeMetric(reserve); err != nil || slices.ContainsFunc(rivals, isOverride) {
+		return err
+	}
+	for _, r := range rivals {
+		// The next Router Advertisement would bring its route back, and the moved one would never expire.
+		if r.Protocol != unix.RTPROT_RA {
+			if err := moveRoute(r, unix.RT_TABLE_DEFAULT, r.Priority+demotion); err != nil {
+				return err
+			}
+		}
+	}
+	return addWithFreeMetric(route)
+}
+
+// defaultRule returns the rule that makes IPv6 read the table default, as IPv4 does.
+func defaultRule() *netlink.Rule {
+	rule := netlink.NewRule()
+	rule.Family = netlink.FAMILY_V6
+	rule.Priority = defaultRulePriority
+	rule.Table = unix.RT_TABLE_DEFAULT
+	rule.Protocol = routeProtocol
+	return rule
+}
+
+// deleteUnusedDefaultRule deletes the defaultRule if its table is empty. Call it in the pod's network namespace.
+func deleteUnusedDefaultRule() error {
+	routes, err := defaultRoutes()
+	inUse := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Family == netlink.FAMILY_V6 && r.Table == unix.RT_TABLE_DEFAULT })
+	if err != nil || inUse {
+		return err
+	}
+	// A kernel without IPv6 does not support the request.
+	if err := netlink.RuleDel(defaultRule()); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAFNOSUPPORT) {
+		return fmt.Errorf("delete the IPv6 rule for the table default: %w", err)
+	}
+	return nil
+}
 
 // restoreDefaultRoutes gives eth0 the default routes back that Multus has deleted. The pod needs them for its replies
 // to the kubelet, and for a family that it has not asked to move.
@@ -37,6 +125,7 @@ func (s *setup) restoreDefaultRoutes() error {
 	if !s.attachments[0].MultusDefaultRoute {
 		return nil
 	}
+	peer := peerLinkLocal(s.netns)
 	return s.netns.Do(func(ns.NetNS) error {
 		l, err := netdev.LinkByName(router.ClusterInterface)
 		if errors.Is(err, unix.ENODEV) {
@@ -48,7 +137,7 @@ func (s *setup) restoreDefaultRoutes() error {
 		if err != nil {
 			return err
 		}
-		for _, r := range deletedDefaults(routes, l.Attrs().Index) {
+		for _, r := range deletedDefaults(routes, l.Attrs().Index, peer) {
 			if err := addWithFreeMetric(r); err != nil {
 				return fmt.Errorf("restore the default route of %s via %s in the pod: %w", router.ClusterInterface, r.Gw, err)
 			}
@@ -57,24 +146,52 @@ func (s *setup) restoreDefaultRoutes() error {
 	})
 }
 
-// deletedDefaults returns the default routes that an interface had. Multus does not pass them on.
-func deletedDefaults(routes []netlink.Route, index int) (deleted []netlink.Route) {
+// peerLinkLocal returns the IPv6 link-local address of the node's end of eth0, or the zero Addr. Calico uses it as the
+// gateway, and no other route of the pod names it.
+func peerLinkLocal(netns ns.NetNS) netip.Addr {
+	inPod, _ := podLink(netns, router.ClusterInterface) // restoreDefaultRoutes reports the error
+	if inPod == nil {
+		return netip.Addr{}
+	}
+	peer, err := netdev.LinkByIndex(inPod.Attrs().ParentIndex)
+	if err != nil {
+		return netip.Addr{}
+	}
+	isOtherEnd := peer.Type() == "veth" && peer.Attrs().ParentIndex == inPod.Attrs().Index
+	if !isOtherEnd || peer.Attrs().MasterIndex != 0 { // the port of a bridge routes nothing
+		return netip.Addr{}
+	}
+	addresses, _ := netlinksafe.AddrList(peer, netlink.FAMILY_V6) // it is only a hint
+	for _, a := range addresses {
+		if a.IP.IsLinkLocalUnicast() {
+			return prefixOf(a.IPNet).Addr()
+		}
+	}
+	return netip.Addr{}
+}
+
+// deletedDefaults returns the default routes that an interface had. Multus does not pass them on. peer is the IPv6
+// gateway if the routes give no hint.
+func deletedDefaults(routes []netlink.Route, index int, peer netip.Addr) (deleted []netlink.Route) {
 	// A route with several next hops has no LinkIndex, and Multus does not delete it.
 	if slices.ContainsFunc(routes, func(r netlink.Route) bool { return isDefault(r) && (r.LinkIndex == index || r.LinkIndex == 0) }) {
 		return nil
 	}
 	for _, family := range []netip.Addr{netip.IPv4Unspecified(), netip.IPv6Unspecified()} {
-		own := slices.DeleteFunc(slices.Clone(routes), func(r netlink.Route) bool {
-			return r.LinkIndex != index || prefixOf(r.Dst).Addr().Is4() != family.Is4()
+		own := filter(routes, func(r netlink.Route) bool {
+			return r.LinkIndex == index && prefixOf(r.Dst).Addr().Is4() == family.Is4()
 		})
-		if gw := gatewayOf(own); gw.IsValid() {
-			deleted = append(deleted, netlink.Route{LinkIndex: index, Dst: new(ipNet(netip.PrefixFrom(family, 0))), Gw: gw.AsSlice(), Priority: restoredMetric})
+		gw := gatewayOf(own)
+		if len(own) > 0 && family.Is6() {
+			gw = cmp.Or(gw, peer)
+		}
+		if gw.IsValid() {
+			all := ipNet(netip.PrefixFrom(family, 0))
+			deleted = append(deleted, netlink.Route{LinkIndex: index, Dst: &all, Gw: gw.AsSlice(), Priority: restoredMetric, Protocol: restoredProtocol})
 		}
 	}
 	return deleted
 }
-
-func isDefault(r netlink.Route) bool { return prefixOf(r.Dst).Bits() == 0 }
 
 // gatewayOf infers an interface's gateway from its routes of one family. It returns the zero Addr if they give no hint.
 func gatewayOf(routes []netlink.Route) netip.Addr {

@@ -11,6 +11,7 @@ import (
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netlink/nl"
 
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/router"
@@ -62,25 +63,40 @@ func networkRoutes(netns ns.NetNS, a *cniapi.Attachment, asked []*types.Route) (
 // routeReplies makes a router's pod send every packet that it forwards from the cluster into the network. So the
 // router also serves the prefixes and routes that the Network gets later. Call it in the pod's network namespace.
 func routeReplies(index int, a *cniapi.Attachment) error {
-	routes, err := podRoutes()
-	if err == nil {
-		err = addTable(index, routes)
-	}
-	errs := []error{err}
+	errs := []error{addSourceRules(index)}
 	for _, g := range a.NextHops() {
-		route := netlink.Route{LinkIndex: index, Table: firstTable + index, Dst: new(ipNet(netip.PrefixFrom(g, 0).Masked())), Gw: g.AsSlice(), Flags: onLink(a, g)}
-		rule := netlink.NewRule()
-		rule.Priority = rulePriority
-		rule.Table = route.Table
-		rule.IifName = router.ClusterInterface
-		rule.Family = netlink.FAMILY_V6
-		if g.Is4() {
-			rule.Family = netlink.FAMILY_V4
-		}
-		errs = append(errs, addWithFreeMetric(route), netlink.RuleAdd(rule))
+		errs = append(errs, routeRepliesVia(index, a, g))
 	}
-	if err := errors.Join(errs...); err != nil {
+	if err := errors.Join(append(errs, rewriteTables())...); err != nil {
 		return fmt.Errorf("add the router's routing table for %s: %w", a.Interface, err)
 	}
 	return nil
+}
+
+// routeRepliesVia gives the source table of a router's interface a default route via a gateway, and selects that table
+// for the packets from the cluster that have the gateway's family.
+func routeRepliesVia(index int, a *cniapi.Attachment, gateway netip.Addr) error {
+	routes, errRoutes := defaultRoutes()
+	rules, errRules := sourceRules()
+	if err := errors.Join(errRoutes, errRules); err != nil {
+		return err
+	}
+	all := netip.PrefixFrom(gateway, 0).Masked()
+	// If the interface has the pod's default route, a second one would hide the path's MTU.
+	if preferred(routes)[all].LinkIndex != index {
+		route := netlink.Route{LinkIndex: index, Table: firstTable + index, Dst: new(ipNet(all)), Gw: gateway.AsSlice(), Flags: onLink(a, gateway)}
+		if err := addWithFreeMetric(route); err != nil {
+			return err
+		}
+	}
+	rule := netlink.NewRule()
+	rule.Priority = rulePriority
+	rule.Table = firstTable + index
+	rule.IifName = router.ClusterInterface
+	rule.Family = nl.GetIPFamily(gateway.AsSlice())
+	// The first network wins. A second rule would catch the packets that its table leaves to the main table.
+	if slices.ContainsFunc(rules, func(r netlink.Rule) bool { return r.Family == rule.Family && r.IifName == rule.IifName }) {
+		return nil
+	}
+	return netlink.RuleAdd(rule)
 }

@@ -6,9 +6,6 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/containernetworking/plugins/pkg/netlinksafe"
-	"github.com/vishvananda/netlink"
-
 	"picot.dev/picot/internal/netdev"
 	"picot.dev/picot/k8s/cni/replies"
 	"picot.dev/picot/k8s/router"
@@ -23,10 +20,10 @@ func routeUDPReplies() {
 	if l, err := netdev.LinkByName(router.ClusterInterface); err == nil {
 		primary = l.Attrs().Index
 	}
-	rules, err := netlinksafe.RuleList(netlink.FAMILY_ALL)
+	rules, err := sourceRules()
 	var addresses []replies.Address
 	for _, r := range rules {
-		if r.Priority == rulePriority && r.Table > firstTable && r.Src != nil {
+		if r.Src != nil {
 			link := r.Table - firstTable
 			addresses = append(addresses, replies.Address{IP: prefixOf(r.Src).Addr(), Link: link, Primary: link == primary})
 		}

@@ -12,35 +12,25 @@ import (
 
 	"github.com/containernetworking/cni/pkg/types"
 	"github.com/containernetworking/plugins/pkg/netlinksafe"
-	"github.com/containernetworking/plugins/pkg/ns"
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	"k8s.io/utils/ptr"
 
-	"picot.dev/picot/internal/hostroutes"
 	"picot.dev/picot/internal/netdev"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/router"
 )
 
 // A pod may already have routes to the same destinations as picot's, through other interfaces. The plugin
-// does not change those routes, so they apply again when picot's interface is deleted. It resolves the
-// conflicts as follows:
+// keeps those routes, so they apply again when picot's interface is deleted. It resolves the conflicts as follows:
 //
 //   - A duplicate route gets the next free metric, so the earlier interface is preferred.
-//   - picot's default route must override an existing one, so it is also added as two more specific routes,
-//     such as 0.0.0.0/1 and 128.0.0.0/1.
+//   - picot's default route must override an existing one, so it gets the lower metric (default_route.go).
 //   - If the routes of two interfaces overlap, each interface gets a routing table for packets from its own
-//     addresses. Otherwise replies, such as those to the kubelet's probes, could leave through the wrong
-//     interface. UDP replies first need the right source address (package replies).
-const (
-	rulePriority = 7069
-	// firstTable is the base for the numbers of a pod's routing tables. An interface's own table has the
-	// number firstTable + the interface's index.
-	firstTable = 7069 << 16
-	// ipv6Metric is the kernel's default metric for IPv6 routes.
-	ipv6Metric = 1024
-)
+//     addresses (source_tables.go).
+
+// ipv6Metric is the kernel's default metric for IPv6 routes.
+const ipv6Metric = 1024
 
 // routes returns the [cniapi.Attachment.OwnRoutes] to add in the pod.
 func (c *call) routes(a *cniapi.Attachment) (routes []*types.Route) {
@@ -86,46 +76,61 @@ func checkPrimary(a *cniapi.Attachment, primary []netip.Addr) error {
 // addRoutes adds routes through an interface that already has its addresses. Call it in the pod's network
 // namespace.
 func (c *config) addRoutes(l netlink.Link, a *cniapi.Attachment, routes []*types.Route) error {
-	before, err := podRoutes()
+	deletes, err := multusDeletes(a)
 	if err != nil {
 		return err
 	}
+	index := l.Attrs().Index
 	for _, r := range a.Routes {
 		if a.MultusDefaultRoute && r.Dst.Bits() == 0 && onLink(a, r.GW) != 0 {
-			if err := addHostRoute(l.Attrs().Index, r.GW); err != nil {
+			if err := addHostRoute(index, r.GW); err != nil {
 				return fmt.Errorf("add the route to the gateway %s by %s in the pod: %w", r.GW, a.Interface, err)
 			}
 		}
 	}
+	hasHiddenDefault := false
 	for _, r := range routes {
-		dst := prefixOf(&r.Dst)
-		all := []netip.Prefix{dst}
-		// An IPAM plugin can name the table for which the plugin sbr then adds a rule.
-		table := cmp.Or(ptr.Deref(r.Table, 0), unix.RT_TABLE_MAIN)
-		ranksByMetric := a.Launcher || (c.usesDHCP() && r.Priority > 0)
-		overrides := dst.Bits() == 0 && table == unix.RT_TABLE_MAIN && !ranksByMetric
-		if overrides && (a.MultusDefaultRoute || slices.ContainsFunc(before, func(old netlink.Route) bool { return prefixOf(old.Dst) == dst })) {
-			lower, upper := hostroutes.Halves(dst)
-			all = append(all, lower, upper)
+		route := kernelRoute(index, a, r)
+		// KubeVirt reads the routes of a launcher pod, which are meant for its guest.
+		isPodsDefault := isDefault(route) && route.Table == unix.RT_TABLE_MAIN && !a.Launcher
+		switch {
+		case isPodsDefault && deletes && a.MultusOtherDefaultRoute:
+			// Multus would delete the route from the main table, but the replies from the interface's addresses need it.
+			route.Table = firstTable + index
+			hasHiddenDefault = true
+			err = addWithFreeMetric(route)
+		case !isPodsDefault || (c.usesDHCP() && r.Priority > 0): // the priority of a lease is an ordinary metric
+			err = addWithFreeMetric(route)
+		case deletes:
+			err = overrideDespiteMultus(route)
+		case a.MultusDefaultRoute: // the route must also win against a later interface if it has no rival yet
+			err = overrideDefaultRoutes(asOverride(route))
+		default:
+			err = overrideDefaultRoutes(route)
 		}
-		for _, p := range all {
-			route := netlink.Route{LinkIndex: l.Attrs().Index, Dst: new(ipNet(p)), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority, Table: table}
-			gw, _ := netip.AddrFromSlice(r.GW)
-			route.Flags = onLink(a, gw.Unmap())
-			if !gw.IsValid() {
-				route.Scope = netlink.Scope(ptr.Deref(r.Scope, unix.RT_SCOPE_UNIVERSE))
-			}
-			// A DHCP server names the next hop 0.0.0.0 for a destination on the link (RFC 3442).
-			if (a.Launcher && !gw.IsValid()) || r.GW.IsUnspecified() {
-				route.Gw, route.Flags = nil, 0
-				route.Scope = netlink.SCOPE_LINK // a later route may have its next hop there
-			}
-			if err := addWithFreeMetric(route); err != nil {
-				return fmt.Errorf("add the route to %s by %s in the pod: %w", p, a.Interface, err)
-			}
+		if err != nil {
+			return fmt.Errorf("add the route to %s by %s in the pod: %w", route.Dst, a.Interface, err)
 		}
 	}
-	return routeBySource(l.Attrs().Index, a)
+	return routeBySource(index, a, hasHiddenDefault)
+}
+
+// kernelRoute converts a route of the CNI result for the interface with the given index.
+func kernelRoute(index int, a *cniapi.Attachment, r *types.Route) netlink.Route {
+	route := netlink.Route{LinkIndex: index, Dst: new(ipNet(prefixOf(&r.Dst))), Gw: r.GW, MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority}
+	// An IPAM plugin can name the table for which the plugin sbr then adds a rule.
+	route.Table = cmp.Or(ptr.Deref(r.Table, 0), unix.RT_TABLE_MAIN)
+	gw, _ := netip.AddrFromSlice(r.GW)
+	route.Flags = onLink(a, gw.Unmap())
+	if !gw.IsValid() {
+		route.Scope = netlink.Scope(ptr.Deref(r.Scope, unix.RT_SCOPE_UNIVERSE))
+	}
+	// A DHCP server names the next hop 0.0.0.0 for a destination on the link (RFC 3442).
+	if (a.Launcher && !gw.IsValid()) || r.GW.IsUnspecified() {
+		route.Gw, route.Flags = nil, 0
+		route.Scope = netlink.SCOPE_LINK // a later route may have its next hop there
+	}
+	return route
 }
 
 // onLink returns the flags of a route via the next hop gw. A next hop outside the pod's own prefixes must be marked
@@ -151,144 +156,48 @@ func addWithFreeMetric(r netlink.Route) (err error) {
 	return err
 }
 
-// podRoutes returns the routes of the pod's main table, except those to the IPv6 link-local prefix, which
-// every interface has, and those to groups, for which the source address selects the interface.
-func podRoutes() ([]netlink.Route, error) {
-	routes, err := netlinksafe.RouteList(nil, netlink.FAMILY_ALL)
+// routesOfAllTables returns the routes of all the pod's tables.
+func routesOfAllTables() ([]netlink.Route, error) {
+	routes, err := netlinksafe.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: unix.RT_TABLE_UNSPEC}, netlink.RT_FILTER_TABLE)
 	if err != nil {
 		return nil, fmt.Errorf("list the pod's routes: %w", err)
 	}
+	return slices.DeleteFunc(routes, func(r netlink.Route) bool { return r.Dst == nil }), nil
+}
+
+// podRoutes returns the routes that apply to packets from any source: those of the main table, and of the table default
+// that follows it. It leaves out the routes to the IPv6 link-local prefix, which every interface has, and those to groups,
+// for which the source address selects the interface.
+func podRoutes() ([]netlink.Route, error) {
+	routes, err := routesOfAllTables()
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool {
-		if r.Dst == nil {
-			return true
+		if r.Table != unix.RT_TABLE_MAIN {
+			return r.Table != unix.RT_TABLE_DEFAULT || !isDefault(r)
 		}
 		linkLocal6 := r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
 		return r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || linkLocal6
-	}), nil
+	}), err
 }
 
-// routeBySource sets up source-based routing if the routes of a new interface overlap with those of other
-// interfaces. Each of these interfaces gets its own routing table.
-func routeBySource(index int, a *cniapi.Attachment) error {
-	routes, err := podRoutes()
-	if err != nil {
-		return err
-	}
-	links := overlapping(routes, index, a)
+// preferred returns the route that the kernel chooses for each destination.
+func preferred(routes []netlink.Route) map[netip.Prefix]netlink.Route {
+	best := map[netip.Prefix]netlink.Route{}
 	for _, r := range routes {
-		if a.MultusDefaultRoute && isDefault(r) && r.LinkIndex != 0 && r.LinkIndex != index {
-			links[r.LinkIndex] = true // Multus may add a default route that overlaps it
+		old, found := best[prefixOf(r.Dst)]
+		precedes := r.Priority < old.Priority
+		if r.Table != old.Table {
+			precedes = r.Table == unix.RT_TABLE_MAIN
+		}
+		if !found || precedes {
+			best[prefixOf(r.Dst)] = r
 		}
 	}
-	if len(links) == 0 {
-		return nil
-	}
-	links[index] = true
-	for i := range links {
-		if err := addTable(i, routes); err != nil {
-			return fmt.Errorf("add routing table %d in the pod: %w", firstTable+i, err)
-		}
-	}
-	routeUDPReplies()
-	return nil
+	return best
 }
 
-// overlapping returns the other interfaces whose routes overlap those of the interface with the given index.
-//
-// A default route would overlap everything. So it counts only against another default route, or against a route that
-// leads out of the network: that may contain the node's address, from which the kubelet sends its probes. With
-// an external port, every route leads out.
-func overlapping(routes []netlink.Route, index int, a *cniapi.Attachment) map[int]bool {
-	own, others := map[netip.Prefix]bool{}, map[netip.Prefix][]int{}
-	for _, r := range routes {
-		if to := prefixOf(r.Dst); r.LinkIndex == index {
-			own[to] = own[to] || a.External || (r.Protocol != unix.RTPROT_KERNEL && !slices.Contains(a.Prefixes, to))
-		} else if r.LinkIndex != 0 {
-			others[to] = append(others[to], r.LinkIndex)
-		}
-	}
-	links := map[int]bool{}
-	add := func(to netip.Prefix) {
-		for _, i := range others[to] {
-			links[i] = true
-		}
-	}
-	// A pod can have thousands of routes, so look up the prefixes around each route instead of comparing all pairs.
-	for to, leadsOut := range own {
-		for bits := to.Bits(); bits > 0 || (bits == 0 && leadsOut); bits-- {
-			add(netip.PrefixFrom(to.Addr(), bits).Masked())
-		}
-	}
-	for to := range others {
-		for bits := to.Bits(); bits >= 0; bits-- {
-			if _, ok := own[netip.PrefixFrom(to.Addr(), bits).Masked()]; ok {
-				add(to)
-			}
-		}
-	}
-	return links
-}
-
-// addTable copies the routes of a pod's interface to a routing table of its own, and adds rules that select
-// this table for packets from the interface's addresses.
-func addTable(index int, routes []netlink.Route) error {
-	for _, r := range routes {
-		if r.LinkIndex != index {
-			continue
-		}
-		err := netlink.RouteReplace(&netlink.Route{
-			Table: firstTable + index, LinkIndex: index, Dst: r.Dst, Gw: r.Gw, Via: r.Via, Scope: r.Scope,
-			MTU: r.MTU, AdvMSS: r.AdvMSS, Priority: r.Priority, Flags: r.Flags & unix.RTNH_F_ONLINK,
-		})
-		if err != nil {
-			return err
-		}
-	}
-	addresses, err := netlinksafe.AddrList(&netlink.Device{Index: index}, netlink.FAMILY_ALL)
-	for _, a := range addresses {
-		if !a.IP.IsGlobalUnicast() {
-			continue
-		}
-		rule := netlink.NewRule()
-		rule.Priority = rulePriority
-		rule.Table = firstTable + index
-		rule.Src = netlink.NewIPNet(a.IP)
-		if err := netlink.RuleAdd(rule); err != nil && !errors.Is(err, unix.EEXIST) {
-			return err
-		}
-	}
-	return err
-}
-
-// deleteTables deletes the source-based routing tables and rules of interfaces that the pod no longer has. If
-// only one such table would remain, it is deleted too, because its routes no longer overlap with those of
-// another interface.
-func deleteTables(netns string) error {
-	return ns.WithNetNSPath(netns, func(ns.NetNS) error {
-		rules, err := netlinksafe.RuleList(netlink.FAMILY_ALL)
-		errs, used := []error{err}, map[int]bool{}
-		rules = slices.DeleteFunc(rules, func(r netlink.Rule) bool { return r.Priority != rulePriority || r.Table <= firstTable })
-		for _, r := range rules {
-			if _, err := netdev.LinkByIndex(r.Table - firstTable); err == nil {
-				used[r.Table] = true
-			}
-		}
-		for _, r := range rules {
-			if used[r.Table] && len(used) > 1 {
-				continue
-			}
-			routes, err := netlinksafe.RouteListFiltered(netlink.FAMILY_ALL, &netlink.Route{Table: r.Table}, netlink.RT_FILTER_TABLE)
-			errs = append(errs, err, netlink.RuleDel(&r))
-			for _, route := range routes {
-				route.Flags = 0
-				errs = append(errs, netlink.RouteDel(&route))
-			}
-		}
-		if len(rules) > 0 {
-			routeUDPReplies()
-		}
-		return errors.Join(errs...)
-	})
+// filter returns the routes for which keep is true.
+func filter(routes []netlink.Route, keep func(netlink.Route) bool) []netlink.Route {
+	return slices.DeleteFunc(slices.Clone(routes), func(r netlink.Route) bool { return !keep(r) })
 }
 
 func ipNet(p netip.Prefix) net.IPNet {

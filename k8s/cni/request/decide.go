@@ -129,6 +129,7 @@ func (in *Input) Interfaces() (all []cniapi.Attachment, wants []cniapi.Selection
 		// The server checks whether the pod may use an existing device of the node.
 		all[0].Device = cmp.Or(r.Device, all[0].Device)
 		all[0].MultusDefaultRoute = ofMultus.DefaultRoute != nil
+		all[0].MultusOtherDefaultRoute = ofMultus.DefaultRoute == nil && multus.HasDefaultRoute(in.Pod.Annotations)
 	}
 	return all, wants, nil
 }

@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package testnet builds small real networks for tests, from network namespaces, veth pairs and private bpffs
-// mounts. It also checks that tests leave none of them behind.
+// mounts. It also checks their routing, and that tests leave none of them behind.
 //
 // Each function takes a [testing.TB], whose Cleanup removes the objects again. The objects' names contain the
 // process ID, so that several test binaries can run at once, and so that a later run can remove the leftovers
