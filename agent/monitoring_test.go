@@ -70,7 +70,7 @@ func panels(t *testing.T) group {
 	g := group{Name: "dashboard"}
 	for _, p := range dashboard.Panels {
 		for _, x := range p.Targets {
-			expr := strings.NewReplacer("$__rate_interval", "5m", "$__interval", "15s", "$node", ".*").Replace(x.Expr)
+			expr := strings.NewReplacer("$__rate_interval_ms", "300000", "$__rate_interval", "5m", "$__interval", "15s", "$node", ".*").Replace(x.Expr)
 			g.Rules = append(g.Rules, map[string]any{"record": fmt.Sprintf("panel_%d", len(g.Rules)), "expr": expr})
 		}
 	}

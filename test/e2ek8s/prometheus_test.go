@@ -89,7 +89,13 @@ func (m *monitoredLab) readQueries() {
 			Targets []promQuery
 		}
 	}
-	variables := strings.NewReplacer("$__rate_interval", fmt.Sprint(panelWindow, "s"), "$__interval", "1h", "$node", "node1", subqueryStep, ":1s]")
+	variables := strings.NewReplacer(
+		"$__rate_interval_ms", fmt.Sprint(int(panelWindow*1000)),
+		"$__rate_interval", fmt.Sprint(panelWindow, "s"),
+		"$__interval", "1h",
+		"$node", "node1",
+		subqueryStep, ":1s]",
+	)
 	text := variables.Replace(apitest.Manifest(m.T, "chart/monitoring/dashboard.json"))
 	testkit.Must(m.T, json.Unmarshal([]byte(text), &dashboard))
 	for _, p := range dashboard.Panels {
