@@ -39,7 +39,7 @@ var savedConstants = map[string]string{
 	"k8s/cni/api":             "Path.* Label ReservedFor.*",
 	"k8s/cni/install":         "Config confLink formerConfLink PodReport",
 	"k8s/cni/netconf":         "Type",
-	"k8s/cni/plugin":          "launcherMetric networkMetric rulePriority firstTable routeProtocol restoredProtocol demotion entryMetric defaultRulePriority",
+	"k8s/cni/plugin":          "launcherMetric networkMetric rulePriority firstTable routeProtocol restoredProtocol placeholderProtocol demotion entryMetric defaultRulePriority",
 	"k8s/cni/replies":         "tableName",
 	"k8s/controller":          "evictionsName retiredAnnotation",
 	"k8s/controller/active":   "LeaseName findingsAnnotation",

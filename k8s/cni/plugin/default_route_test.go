@@ -4,9 +4,13 @@ package plugin
 
 import (
 	"fmt"
+	"net"
 	"net/netip"
 	"strings"
 	"testing"
+
+	"github.com/containernetworking/cni/pkg/types"
+	"github.com/containernetworking/plugins/pkg/ip"
 
 	"picot.dev/picot/internal/testkit"
 	cniapi "picot.dev/picot/k8s/cni/api"
@@ -263,5 +267,29 @@ func TestSourceTablesLeaveOutRoutesWithoutEffect(t *testing.T) {
 		}
 		p.WantPath(t, "10.9.7.1 from 10.0.0.5", "dev eth0")
 		p.WantPath(t, "10.9.7.1 from 10.1.0.5", "dev net1")
+	}
+}
+
+// Multus 4.1 deletes the IPv6 default route of eth0, but still passes it to the primary plugin's CHECK.
+func TestPrimaryPluginStillFindsItsIPv6DefaultRoute(t *testing.T) {
+	t.Parallel()
+	p := newRoutedPod(t, deletingMultus)
+	a := attachment(1)
+	a.DefaultRoute = true
+	a.MultusDefaultRoute = true
+	p.add(1, a)
+	all := ipNet(netip.MustParsePrefix("::/0"))
+	check := func() error {
+		return ip.ValidateExpectedRoute([]*types.Route{{Dst: all}, {Dst: all, GW: net.ParseIP("fd00::1")}})
+	}
+	testkit.Must(t, p.Do(check))
+	p.wantDefault(1)
+	p.wantReplies(0, 1)
+
+	p.del(1)
+	testkit.Must(t, p.Do(check))
+	p.wantDefault(0)
+	if routing := p.Routing(t); strings.Contains(routing, "throw") {
+		t.Errorf("DEL left a placeholder:\n%s", routing)
 	}
 }

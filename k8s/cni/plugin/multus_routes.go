@@ -36,6 +36,9 @@ const (
 	restoredMetric = networkMetric
 	// restoredProtocol marks a restored default route.
 	restoredProtocol = 113
+	// placeholderProtocol marks the routes of addPlaceholder. Their metric follows that of every real default route.
+	placeholderProtocol = 114
+	placeholderMetric   = 2 * demotion
 	// defaultRulePriority is the priority of the kernel's IPv4 rule for the table default. IPv6 has no such rule.
 	defaultRulePriority = 32767
 )
@@ -86,14 +89,36 @@ func overrideDespiteMultus(route netlink.Route) error {
 	}
 	for _, r := range rivals {
 		// The next Router Advertisement would bring its route back, and the moved one would never expire.
-		if r.Protocol != unix.RTPROT_RA {
-			if err := moveRoute(r, unix.RT_TABLE_DEFAULT, r.Priority+demotion); err != nil {
+		if r.Protocol == unix.RTPROT_RA {
+			continue
+		}
+		if err := moveRoute(r, unix.RT_TABLE_DEFAULT, r.Priority+demotion); err != nil {
+			return err
+		}
+		if r.Family == netlink.FAMILY_V6 && r.Protocol == restoredProtocol {
+			if err := addPlaceholder(r); err != nil {
 				return err
 			}
 		}
 	}
 	return addWithFreeMetric(route)
 }
+
+// addPlaceholder leaves a copy of eth0's IPv6 default route in the main table, behind a route of the type throw that keeps
+// packets from it. Multus 4.1 removes only the IPv4 route from the result that it keeps for CHECK. So the primary plugin still
+// looks for this one there (ValidateExpectedRoute in the CNI plugins), and CRI-O ends a pod whose CHECK fails.
+func addPlaceholder(restored netlink.Route) error {
+	throw := netlink.Route{Dst: restored.Dst, Type: unix.RTN_THROW, Priority: placeholderMetric, Protocol: placeholderProtocol}
+	unused := netlink.Route{Dst: restored.Dst, LinkIndex: restored.LinkIndex, Gw: restored.Gw, Priority: placeholderMetric + 1, Protocol: placeholderProtocol}
+	for _, r := range []netlink.Route{throw, unused} {
+		if err := netlink.RouteReplace(&r); err != nil {
+			return fmt.Errorf("add a placeholder for the IPv6 default route of %s: %w", router.ClusterInterface, err)
+		}
+	}
+	return nil
+}
+
+func isPlaceholder(r netlink.Route) bool { return r.Protocol == placeholderProtocol }
 
 // defaultRule returns the rule that makes IPv6 read the table default, as IPv4 does.
 func defaultRule() *netlink.Rule {
@@ -105,12 +130,21 @@ func defaultRule() *netlink.Rule {
 	return rule
 }
 
-// deleteUnusedDefaultRule deletes the defaultRule if its table is empty. Call it in the pod's network namespace.
+// deleteUnusedDefaultRule deletes the defaultRule and the placeholders if the rule's table is empty. Call it in the pod's
+// network namespace.
 func deleteUnusedDefaultRule() error {
-	routes, err := defaultRoutes()
-	inUse := slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.Family == netlink.FAMILY_V6 && r.Table == unix.RT_TABLE_DEFAULT })
+	routes, err := routesOfAllTables()
+	inUse := slices.ContainsFunc(routes, func(r netlink.Route) bool {
+		return r.Family == netlink.FAMILY_V6 && r.Table == unix.RT_TABLE_DEFAULT && isDefault(r)
+	})
 	if err != nil || inUse {
 		return err
+	}
+	for _, r := range filter(routes, isPlaceholder) {
+		r.Flags = 0
+		if err := netlink.RouteDel(&r); err != nil {
+			return fmt.Errorf("delete the placeholder for the IPv6 default route of %s: %w", router.ClusterInterface, err)
+		}
 	}
 	// A kernel without IPv6 does not support the request.
 	if err := netlink.RuleDel(defaultRule()); err != nil && !errors.Is(err, unix.ENOENT) && !errors.Is(err, unix.EAFNOSUPPORT) {

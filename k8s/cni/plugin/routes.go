@@ -167,7 +167,7 @@ func routesOfAllTables() ([]netlink.Route, error) {
 
 // podRoutes returns the routes that apply to packets from any source: those of the main table, and of the table default
 // that follows it. It leaves out the routes to the IPv6 link-local prefix, which every interface has, and those to groups,
-// for which the source address selects the interface.
+// for which the source address selects the interface. It also leaves out placeholders, which route nothing.
 func podRoutes() ([]netlink.Route, error) {
 	routes, err := routesOfAllTables()
 	return slices.DeleteFunc(routes, func(r netlink.Route) bool {
@@ -175,7 +175,7 @@ func podRoutes() ([]netlink.Route, error) {
 			return r.Table != unix.RT_TABLE_DEFAULT || !isDefault(r)
 		}
 		linkLocal6 := r.Dst.IP.To4() == nil && r.Dst.IP.IsLinkLocalUnicast()
-		return r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || linkLocal6
+		return r.Dst.IP.IsMulticast() || r.Dst.IP.Equal(net.IPv4bcast) || linkLocal6 || isPlaceholder(r)
 	}), err
 }
 

@@ -34,6 +34,9 @@ func (n *NS) WantFirstDefaultRoute(t testing.TB, family netip.Addr, device strin
 	t.Helper()
 	all := n.IP(t, familyFlag(family)+" route show default")
 	first, _, _ := strings.Cut(all, "\n")
+	if strings.HasPrefix(first, "throw ") { // the kernel then uses no default route of this table
+		first = ""
+	}
 	_, rest, _ := strings.Cut(first, " dev ")
 	if got, _, _ := strings.Cut(rest, " "); got != device {
 		t.Errorf("the first default route uses the device %q, want %q:\n%s", got, device, all)
