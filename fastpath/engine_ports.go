@@ -131,6 +131,7 @@ func (e *Engine) share(k *sock, owner *worker) {
 			// A frame that exceeds one chunk needs some of the sending worker's own, such as those for UDP.
 			sender := &sock{kind: senderKind, packet: k.packet, port: k.port, uplink: -1, shard: w.udp.shard}
 			sender.toGSOPort = k.is(xdpGSOPort)
+			sender.atOwner = k.atOwner
 			sender.prepare(w)
 			e.runOn(w, func() { w.byPort[k.port] = sender })
 		}
@@ -189,6 +190,9 @@ func (k *sock) prepare(w *worker) {
 		k.txRing = k.xs.Requested().TX
 		k.parts = make([]xsk.Desc, 0, maxParts)
 		k.flows.classes = make([]uint8, 0, k.xs.Requested().Fill)
+	}
+	if k.sharesTCP {
+		k.atOwner = make([]ownerCount, w.eng.numRows())
 	}
 	if k.isShared() || (k.is(anyXDPPort) && k.xs.Requested().IfIndex != 0 && !k.xs.Options().ZeroCopy) {
 		k.sendGSO = (*worker).sendGSO

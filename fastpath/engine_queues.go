@@ -5,6 +5,8 @@ package fastpath
 import (
 	"slices"
 	"time"
+
+	"picot.dev/picot/fastpath/fifo"
 )
 
 // This file has the engine's part of the queues of slow ports (tx_queue.go).
@@ -47,7 +49,7 @@ func (e *Engine) pauseWithoutQueues(f func(since int64)) (resume func()) {
 	}
 }
 
-// hasBursts asks the running workers whether frames wait for a port that is not overloaded.
+// hasBursts asks the running workers whether a queue has frames of a sender that does not overload it.
 func (e *Engine) hasBursts() bool {
 	return !e.queues.pool.Empty() && slices.ContainsFunc(e.workers, func(w *worker) (found bool) {
 		e.runOn(w, func() { found = w.hasBursts() })
@@ -55,12 +57,12 @@ func (e *Engine) hasBursts() bool {
 	})
 }
 
-// emptyQueues delivers queued frames for at most finalDelivery, and drops the rest. Overloaded ports get none of that
-// time, because they lose frames anyway. All workers must be paused.
+// emptyQueues delivers queued frames for at most finalDelivery, and drops the rest. Senders that overload a port get
+// none of that time, because they lose frames anyway. All workers must be paused.
 func (e *Engine) emptyQueues() {
 	var busy []*worker
 	for _, w := range e.workers {
-		w.discardQueues(w.isOverloaded)
+		w.discardSenders(w.isOverloaded)
 		if len(w.queues.socks) > 0 {
 			busy = append(busy, w)
 		}
@@ -72,6 +74,6 @@ func (e *Engine) emptyQueues() {
 	for slices.ContainsFunc(busy, (*worker).serveNextQueue) {
 	}
 	for _, w := range busy {
-		w.discardQueues(func(*sock) bool { return true })
+		w.discardSenders(func(fifo.Cursor) bool { return true })
 	}
 }

@@ -3,6 +3,7 @@
 package fastpath
 
 import (
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/fastpath/pool"
 	"picot.dev/picot/fastpath/walk"
 	"picot.dev/picot/xsk"
@@ -26,6 +27,9 @@ func (w *worker) process(k *sock, frames []walk.Frame) {
 	w.decide(k, frames)
 	for i := range frames {
 		f := &frames[i]
+		if i > 0 && k.is(anyUplink) {
+			w.noteRemoteSender(i)
+		}
 		w.ledger.Decided(i, f)
 		if f.Next == walk.Members {
 			w.emitGroup(k, i, f)
@@ -36,18 +40,26 @@ func (w *worker) process(k *sock, frames []walk.Frame) {
 	}
 }
 
-// decide passes frames to package walk, which sets their verdicts.
+// decide passes frames to package walk, which sets their verdicts. It tells the ledger the sender of the first one.
 func (w *worker) decide(k *sock, frames []walk.Frame) {
 	if k.is(anyUplink) {
 		w.walk.FromUplink(w.snap, k.uplink, frames)
+		w.noteRemoteSender(0)
 	} else if p := w.portOf(k); p != nil {
 		w.walk.FromPort(w.snap, p, frames)
+		w.ledger.SetSender(ledger.PortSender(p.ID))
 	} else {
 		for i := range frames {
 			frames[i].Drop(walk.ReasonNetwork)
 		}
 	}
 	w.signalCongestion(k, frames)
+}
+
+// noteRemoteSender tells the ledger the sender of frame i of a batch from an uplink.
+func (w *worker) noteRemoteSender(i int) {
+	_, node, segment := w.walk.SenderOf(i)
+	w.ledger.SetSender(ledger.RemoteSender(node, segment))
 }
 
 // emit queues a decided frame for its target, or frees its buffer. src is the descriptor with which the frame was

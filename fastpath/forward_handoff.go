@@ -202,10 +202,9 @@ func (w *worker) stageForUplink(parts []handoffDesc) walk.DropReason {
 	if t == nil || t.state != SocketUp {
 		return walk.ReasonNoSocket
 	}
-	from := int(parts[0].entry.Ingress)
-	sender := &t.senders[from]
+	sender := &t.senders[parts[0].entry.Ingress]
 	inner := flowlog.Inner(w.mem.Frame(parts[0].addr, int(parts[0].len)))
-	if !w.admitFrame(t, entering, from, inner, func(completes bool) bool {
+	if !w.admitFrame(t, entering, parts[0].entry.Sender, inner, func(completes bool) bool {
 		return w.admitsToUplink(t, sender, len(parts)) || (completes && t.hasRoomToComplete(sender, len(parts)))
 	}) {
 		return walk.ReasonUplinkBacklog

@@ -75,7 +75,7 @@ type sock struct {
 	sockSchedule
 	sockDelay
 	sockBlocking
-	sockQueue
+	sockOrder
 
 	staged  []xsk.Desc     // the descriptors that are queued for sending, but are not in the tx ring yet
 	entries []ledger.Entry // one for each queued descriptor
@@ -100,6 +100,8 @@ type sock struct {
 	parts []xsk.Desc // the buffers received so far of a multi-buffer frame that is still incomplete
 
 	flows sockFlows
+
+	sockQueue
 }
 
 // isShared reports whether all workers send on the packet socket of k.

@@ -130,7 +130,7 @@ func (w *worker) inject(k *sock, frame []byte) bool {
 		if native {
 			k.shard.Charge(&k.senders[k.port], p.addr)
 		}
-		w.stage(k, p.addr, p.len, p.options, w.ledger.Injected())
+		w.stage(k, p.addr, p.len, p.options, ledger.Injected())
 	}
 	w.flushAll()
 	// If the kernel refused a packet of the UDP transport, the path to the node is broken. Return true all the

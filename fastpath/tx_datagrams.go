@@ -43,7 +43,7 @@ func (w *worker) hasQueuedFrames(port int) bool {
 // skipRings lets the port skip the tx rings for skipRingsFor. None of its frames may be on the way to another worker.
 func (w *worker) skipRings(port int) {
 	if !w.skipsRings(port) && w.hasQueuedFrames(port) {
-		w.followOwners()
+		w.followOwners(port)
 	}
 	w.packets.skipRingsUntil[port] = w.walk.Now + int64(skipRingsFor)
 }

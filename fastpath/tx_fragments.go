@@ -4,6 +4,7 @@ package fastpath
 
 import (
 	"picot.dev/picot/fastpath/fragment"
+	"picot.dev/picot/fastpath/ledger"
 	"picot.dev/picot/internal/packet"
 )
 
@@ -27,13 +28,13 @@ const (
 	leaving
 )
 
-// admitFrame applies a limit of socket k to a frame from the device with the row "ingress". It returns the result of
+// admitFrame applies a limit of socket k to a frame from the given sender. It returns the result of
 // "admit", or false if the limit has refused the datagram's first fragment. If that has passed, the argument of "admit" is true.
-func (w *worker) admitFrame(k *sock, limit uint64, ingress int, frame []byte, admit func(completes bool) bool) bool {
+func (w *worker) admitFrame(k *sock, limit uint64, from ledger.Sender, frame []byte, admit func(completes bool) bool) bool {
 	var f fragment.Fragment
 	ok := packet.MayBeFragment(frame)
 	if ok {
-		f, ok = w.datagrams.Read(frame, uint64(ingress))
+		f, ok = w.datagrams.Read(frame, uint64(from))
 	}
 	if !ok {
 		return admit(false)

@@ -3,7 +3,6 @@
 package fastpath
 
 import (
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -23,15 +22,17 @@ import (
 //	       └─ enqueue ─ the port's queue ─ stage ─ send ─┘
 //
 // A queue holds copies, so it takes no chunks from other ports. A frame gets its end in the ledger only when it leaves the
-// queue. It is lost only if the queue is full, or if it has waited for maxWait.
+// queue. It waits only behind the frames of its own ledger.Sender. It is lost only if that sender fills the queue, or if
+// it has waited for maxWait.
 //
-// Tests: TestBurstsToASlowReceiverLoseNothing, TestSlowReceiverDelaysNoOtherPort, TestHostileReceiversCostOnlyThemselves.
+// Tests: TestBurstsToASlowReceiverLoseNothing, TestSlowReceiverDelaysNoOtherPort, TestHostileReceiversCostOnlyThemselves,
+// TestFloodDelaysNoOtherSenderOfASlowPort.
 
 const (
 	// maxWait is long enough to deliver a burst to a slow port on a busy machine.
 	maxWait = 5 * time.Second
-	// TCP fills any queue. So it gets a congestion signal every signalEvery, while the queue is nearly full or its first
-	// packet has waited for signalAfter. The signals come that late because a burst must pass.
+	// TCP fills any queue. So a queue gives a congestion signal every signalEvery, to a sender that nearly fills it or whose
+	// first packet has waited for signalAfter. The signals come that late because a burst must pass.
 	signalAfter, signalEvery = 100 * time.Millisecond, 2 * time.Millisecond
 	// maxStall is the most by which one round ages the packets. A worker that takes longer has not run.
 	maxStall = 2 * restTick
@@ -43,13 +44,9 @@ const (
 // sockQueue is one worker's state for a port that receives slowly.
 type sockQueue struct {
 	account  fair.Account
-	backlog  fifo.Queue
-	cutFrom  int           // the number of segments of the first packet that have left the queue singly
 	signalAt time.Duration // the earliest time for the next congestion signal
-	// overloadedUntil is a time shortly after the port's latest loss in the queue.
-	overloadedUntil time.Duration
-	// follows is the value of queuedRow.pushed at the latest call of followOwners.
-	follows uint64
+	flooder  ledger.Sender // the sender that has most recently lost a frame here
+	backlog  fifo.Queue
 }
 
 // workerQueues is one worker's state for all its queues.
@@ -57,6 +54,7 @@ type workerQueues struct {
 	fair.Scheduler
 	socks   []*sock       // the sockets whose queues have packets
 	serving bool          // true while the worker sends frames from a queue
+	spent   time.Duration // the time of the deliveries for which no sender has been charged yet
 	served  time.Duration // the value of worker.worked when the queues last had their turn
 	// now is the clock of the packets' ages. It leaves out the times in which the worker did not run.
 	now    time.Duration
@@ -78,8 +76,6 @@ type queuedRow struct {
 	to   fifo.Usage
 	from atomic.Int32  // the number of packets that came from the device
 	lost atomic.Uint64 // the number of frames for the device that were dropped as walk.ReasonReceiverCost
-	// pushed and popped count the packets that have entered and left the queue beside the device's tx ring.
-	pushed, popped atomic.Uint64
 }
 
 func (q *workerQueues) tick(now int64) {
@@ -105,27 +101,13 @@ func (w *worker) mayDeliver(k *sock) bool {
 	case q.serving:
 		return q.HasCredit(&k.account)
 	default:
-		return k.backlog.Len() == 0 && !q.InDebt() && w.ownerHasPassed(k, k.follows) && !alwaysQueue
+		return k.backlog.Len() == 0 && !q.InDebt() && (!k.following || !k.stillFollows()) && !alwaysQueue
 	}
 }
 
 // mayTake reports whether the port of socket k may get a packet of so many segments by one system call.
 func (w *worker) mayTake(k *sock, segments int) bool {
 	return segments <= carefulSegments || !w.queues.Careful(w.accountOf(k), w.walk.Now)
-}
-
-// followOwners makes this worker's next frames for each AF_XDP port wait for those that the port's own worker has queued.
-func (w *worker) followOwners() {
-	for _, k := range w.byPort {
-		if k != nil && k.is(toXDPPort) {
-			k.follows = w.eng.queues.rows[k.port].pushed.Load()
-		}
-	}
-}
-
-// ownerHasPassed reports whether so many packets have left the queue of the worker that owns the port of k.
-func (w *worker) ownerHasPassed(k *sock, packets uint64) bool {
-	return packets == 0 || w.eng.queues.rows[k.port].popped.Load() >= packets
 }
 
 // deliveryEnd returns the index after the frames of k.staged[from:to] that the next system call may send.
@@ -149,7 +131,7 @@ func (w *worker) beginDelivery(k *sock) (began int64) {
 
 func (w *worker) endDelivery(k *sock, began int64, frames int) {
 	if k.is(anyPort) {
-		w.queues.Charge(w.accountOf(k), frames, began, w.eng.clock(), w.queues.serving)
+		w.queues.spent += w.queues.Charge(w.accountOf(k), frames, began, w.eng.clock(), w.queues.serving)
 	}
 }
 
@@ -163,7 +145,7 @@ func (w *worker) enqueueStaged(k *sock, from int) {
 		}
 		if !w.enqueueFrame(k, labelOf(k.entries[from]), pieces) {
 			w.end(k, from, from, end, walk.ReasonReceiverCost)
-			w.noteOverload(k, 1)
+			w.noteOverload(k, k.entries[from].Sender, 1)
 		}
 		for _, d := range k.staged[from:end] {
 			w.chunks.Free(d.Addr)
@@ -174,17 +156,26 @@ func (w *worker) enqueueStaged(k *sock, from int) {
 
 // labelOf returns the label in which a queue stores an entry, and entryOf is its inverse.
 func labelOf(e ledger.Entry) fifo.Label {
-	return fifo.Label{Record: e.Record, Ingress: e.Ingress, Verdict: uint8(e.Verdict)}
+	return fifo.Label{Sender: uint64(e.Sender), Record: e.Record, Ingress: e.Ingress, Verdict: uint8(e.Verdict)}
 }
 
 func entryOf(l fifo.Label) ledger.Entry {
-	return ledger.Entry{Record: l.Record, Ingress: l.Ingress, Verdict: walk.Verdict(l.Verdict)}
+	return ledger.Entry{Sender: ledger.Sender(l.Sender), Record: l.Record, Ingress: l.Ingress, Verdict: walk.Verdict(l.Verdict)}
 }
 
 // enqueueFrame is enqueue for an ordinary frame.
 func (w *worker) enqueueFrame(k *sock, l fifo.Label, pieces [][]byte) bool {
 	l.Fragment = isFragment(pieces[0])
-	return w.admitFrame(k, entering, int(l.Ingress), pieces[0], func(completes bool) bool { return w.enqueue(k, l, pieces, completes) })
+	return w.admitFrame(k, entering, ledger.Sender(l.Sender), pieces[0], func(completes bool) bool {
+		switch {
+		case completes:
+			return w.enqueue(k, l, pieces, fifo.Completes)
+		case !walk.Verdict(l.Verdict).Forwards():
+			// picot has built the frame. If it came late, the port would lose a neighbour, or count as a dead next hop.
+			return w.enqueue(k, l, pieces, fifo.Urgent)
+		}
+		return w.enqueue(k, l, pieces, fifo.Ordinary)
+	})
 }
 
 // enqueueWhole copies a packet of segments from the current ingress device into the queue of k, or drops it.
@@ -197,53 +188,60 @@ func (w *worker) enqueueWhole(k *sock, p *offload.Packet, first *walk.Frame) {
 	p.Follow(first.Bytes()) // it may have got an ECN mark
 	l := labelOf(entry)
 	l.Segments = uint16(p.Count())
-	if !w.enqueue(k, l, p.AppendWhole(w.queues.pieces[:0]), false) {
+	if !w.enqueue(k, l, p.AppendWhole(w.queues.pieces[:0]), fifo.Ordinary) {
 		w.endWhole(k, entry, p, walk.ReasonReceiverCost)
-		w.noteOverload(k, p.Count())
+		w.noteOverload(k, entry.Sender, p.Count())
 	}
 }
 
-// enqueue copies a packet into the queue of k, and returns false if that is full. See [fifo.Queue.Push] for "completes".
-func (w *worker) enqueue(k *sock, l fifo.Label, pieces [][]byte, completes bool) bool {
+// enqueue copies a packet into the queue of k, and returns false if that is full for its sender.
+func (w *worker) enqueue(k *sock, l fifo.Label, pieces [][]byte, p fifo.Privilege) bool {
 	shared, account := &w.eng.queues, w.accountOf(k)
 	k.backlog.Bind(shared.pool, &shared.rows[k.port].to, &shared.networks[account.Network])
 	l.Since = w.queues.now
-	l.Follows = k.follows
-	if !k.backlog.Push(l, pieces, completes) {
+	if !k.backlog.Push(l, pieces, p) {
 		return false
 	}
 	if k.backlog.Len() == 1 {
 		w.queues.socks = append(w.queues.socks, k)
 	}
-	if k.is(anyXDP) {
-		shared.rows[k.port].pushed.Add(1)
-	}
-	shared.rows[l.Ingress].from.Add(1)
+	w.countEntering(k, l.Ingress)
 	w.queues.Queued(account, max(int(l.Segments), 1))
 	return true
 }
 
-// noteOverload records that the port of k has lost frames because it receives too slowly.
-func (w *worker) noteOverload(k *sock, frames int) {
-	k.overloadedUntil = w.queues.now + maxWait
+// noteOverload records that the port of k has lost frames of a sender because it receives them too slowly.
+func (w *worker) noteOverload(k *sock, from ledger.Sender, frames int) {
+	k.flooder = from
+	k.backlog.SetOverloaded(uint64(from), w.queues.now+maxWait)
 	w.eng.queues.rows[k.port].lost.Add(uint64(frames))
 }
 
-func (w *worker) isOverloaded(k *sock) bool { return w.queues.now < k.overloadedUntil }
+// isOverloaded reports whether the sender of a queued packet has recently lost frames in that queue.
+func (w *worker) isOverloaded(c fifo.Cursor) bool { return c.Overloaded(w.queues.now) }
 
-// hasBursts reports whether frames wait for a port that is not overloaded.
+// hasBursts reports whether a queue has frames of a sender that does not overload it.
 func (w *worker) hasBursts() bool {
-	return slices.ContainsFunc(w.queues.socks, func(k *sock) bool { return !w.isOverloaded(k) })
+	for _, k := range w.queues.socks {
+		for c := range k.backlog.Fronts() {
+			if !w.isOverloaded(c) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
-// signalQueue gives a congestion signal with the frame f, if one is due for the queue of k and f is bulk TCP. It sets an
-// ECN mark, or returns true if the caller must drop the frame. Other senders would not slow down.
+// signalQueue gives a congestion signal with the current frame f, if one is due for its sender and f is bulk TCP. It sets
+// an ECN mark, or returns true if the caller must drop the frame. Other senders would not slow down.
 func (w *worker) signalQueue(k *sock, f *walk.Frame) (drop bool) {
 	now := w.queues.now
 	if k.backlog.Len() == 0 || now < k.signalAt || f.Len < bulkFrame || !packet.IsTCP(f.Bytes()) {
 		return false
 	}
-	if front := k.backlog.Front(); now-front.Label().Since < signalAfter && !k.backlog.NearlyFull() {
+	sender := uint64(w.ledger.Sender())
+	oldest, waits := k.backlog.Oldest(sender)
+	if !waits || (now-oldest.Label().Since < signalAfter && !k.backlog.NearlyFull(sender)) {
 		return false
 	}
 	signalled := *f
@@ -267,21 +265,16 @@ func withoutVirtioHeader(pieces [][]byte) *offload.Header {
 // disownQueued keeps the queued frames of a removed port from being counted for a new port with the same index. They are
 // still delivered, and count in the row 0, which no port has.
 func (w *worker) disownQueued(port int) {
-	rows := w.eng.queues.rows
-	if rows[port].from.Load() == 0 {
+	if w.eng.queues.rows[port].from.Load() == 0 {
 		return
 	}
 	for _, k := range w.queues.socks {
-		at := k.backlog.Front()
-		for i := range k.backlog.Len() {
-			if i > 0 {
-				at.Next()
-			}
-			if l := at.Label(); int(l.Ingress) == port {
+		for c := range k.backlog.All() {
+			if l := c.Label(); int(l.Ingress) == port {
+				w.countLeaving(k, l.Ingress)
 				l.Ingress = 0
-				at.SetLabel(l)
-				rows[port].from.Add(-1)
-				rows[0].from.Add(1)
+				c.SetLabel(l)
+				w.countEntering(k, l.Ingress)
 			}
 		}
 	}

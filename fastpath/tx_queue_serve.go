@@ -4,6 +4,7 @@ package fastpath
 
 import (
 	"slices"
+	"time"
 
 	"picot.dev/picot/fastpath/fifo"
 	"picot.dev/picot/fastpath/ledger"
@@ -19,6 +20,9 @@ import (
 // serveQueues gives the queues their time after a round, which is "idle" if it had few frames. It returns 0 if it has
 // delivered nothing.
 func (w *worker) serveQueues(idle bool) (did int) {
+	for _, k := range w.queues.socks {
+		w.trimFlood(k)
+	}
 	w.queues.EndRound(w.worked-w.queues.served, idle)
 	for len(w.queues.socks) > 0 && w.serveNextQueue() {
 		did++
@@ -29,6 +33,19 @@ func (w *worker) serveQueues(idle bool) (did int) {
 	w.queues.EndService()
 	w.queues.served = w.worked
 	return did
+}
+
+// trimFlood drops the oldest packets of the sender that overflows the queue of k, while other senders need their room. A
+// burst would use up that room before the flooder's next turn. Fragments are left to frontMustGo.
+func (w *worker) trimFlood(k *sock) {
+	for {
+		oldest, waits := k.backlog.Oldest(uint64(k.flooder))
+		if !waits || !oldest.Crowds() || oldest.Label().Fragment {
+			return
+		}
+		w.dropQueued(k, oldest, walk.ReasonReceiverCost)
+		w.ledger.Publish()
+	}
 }
 
 // serveNextQueue serves the queue whose turn it is. It returns false if the queues have no time left, or all must wait.
@@ -52,10 +69,10 @@ func (w *worker) serveNextQueue() bool {
 	return true
 }
 
-// mayServe reports whether the first packet of the queue of k may leave now.
+// mayServe chooses the sender whose turn it is in the queue of k, and reports whether its first packet may leave now.
 func (w *worker) mayServe(k *sock) bool {
-	front := k.backlog.Front()
-	return w.queues.HasCredit(&k.account) && !k.account.Resting(w.walk.Now) && w.ownerHasPassed(k, front.Label().Follows)
+	return w.queues.HasCredit(&k.account) && !k.account.Resting(w.walk.Now) &&
+		k.backlog.Choose(func(l fifo.Label) bool { return !k.awaitsOwner(l.Ingress) })
 }
 
 // serveQueue sends up to a batch of frames, or one packet of segments, from the queue of k.
@@ -64,12 +81,13 @@ func (w *worker) serveQueue(k *sock) {
 		w.discardQueue(k, walk.ReasonNoSocket)
 		return
 	}
-	for k.backlog.Len() > 0 && w.frontHasExpired(k) {
+	for w.frontMustGo(k) {
 		w.dropFront(k, walk.ReasonReceiverCost)
+		if !w.mayServe(k) {
+			return
+		}
 	}
-	if k.backlog.Len() == 0 || !w.mayServe(k) {
-		return
-	}
+	w.queues.spent = 0
 	front := k.backlog.Front()
 	if l := front.Label(); l.Segments > 0 {
 		w.serveWhole(k, l, front.AppendPieces(w.queues.pieces[:0]))
@@ -78,15 +96,17 @@ func (w *worker) serveQueue(k *sock) {
 	}
 }
 
-// frontHasExpired reports whether the first packet of the queue of k has waited too long. The first fragment of a datagram
-// decides for the rest.
-func (w *worker) frontHasExpired(k *sock) bool {
+// frontMustGo reports whether the first packet of the queue of k has waited too long, or takes the room of other senders.
+// The first fragment of a datagram decides for the rest.
+func (w *worker) frontMustGo(k *sock) bool {
 	front := k.backlog.Front()
 	l := front.Label()
-	return !w.admitFrame(k, leaving, int(l.Ingress), w.frontFragment(k), func(completes bool) bool {
-		return completes || w.queues.now-l.Since <= maxWait
+	return !w.admitFrame(k, leaving, ledger.Sender(l.Sender), w.frontFragment(k), func(completes bool) bool {
+		return completes || (!w.hasExpired(l) && !front.Crowds())
 	})
 }
+
+func (w *worker) hasExpired(l fifo.Label) bool { return w.queues.now-l.Since > maxWait }
 
 // frontFragment returns the beginning of the first packet of the queue of k, or nil unless that is a fragment.
 func (w *worker) frontFragment(k *sock) []byte {
@@ -96,23 +116,23 @@ func (w *worker) frontFragment(k *sock) []byte {
 	return nil
 }
 
-// serveFrames sends the ordinary frames at the front of the queue of k. A fragment leaves alone, so that frontHasExpired
-// sees each.
+// serveFrames sends the ordinary frames at the front of the queue of k. After the last frame of a sender it continues with
+// the next sender, because short batches would make the port look slow. A fragment leaves alone, so that frontMustGo sees each.
 func (w *worker) serveFrames(k *sock) {
 	at := k.backlog.Front()
-	first := at.Label()
-	isAlone := func(l fifo.Label) bool { return l.Segments > 0 || l.Fragment }
-	for n, l := 1, first; w.restage(k, w.flatten(at.AppendPieces(w.queues.pieces[:0])), entryOf(l)); n++ {
-		if n == k.backlog.Len() || n == batch || isAlone(l) {
+	for n, l := 1, at.Label(); w.restage(k, w.flatten(at.AppendPieces(w.queues.pieces[:0])), entryOf(l)); n++ {
+		next, ok := at.Next()
+		if !ok || n == batch || l.Fragment {
 			break
 		}
-		at.Next()
-		l = at.Label()
-		if isAlone(l) || l.Follows != first.Follows {
+		at, l = next, next.Label()
+		if l.Segments > 0 || l.Fragment || w.hasExpired(l) || k.awaitsOwner(l.Ingress) {
 			break
 		}
 	}
-	for range w.sendRestaged(k) {
+	sent := w.sendRestaged(k)
+	for range sent {
+		k.backlog.Spend(w.queues.spent / time.Duration(sent))
 		w.popFront(k)
 	}
 }
@@ -136,22 +156,25 @@ func (w *worker) serveWhole(k *sock, l fifo.Label, pieces [][]byte) {
 		w.dropFront(k, walk.ReasonOffload)
 		return
 	}
-	if k.cutFrom == 0 && w.takesWhole(k) && w.mayTake(k, p.Count()) {
+	if l.Gone == 0 && w.takesWhole(k) && w.mayTake(k, p.Count()) {
 		if reason, ok := w.sendWhole(k, p.AppendWhole(w.pieces[:0]), p.Count()); ok {
 			w.endWhole(k, entryOf(l), p, reason)
+			k.backlog.Spend(w.queues.spent)
 			w.popFront(k)
 			return
 		}
 	}
-	for i := k.cutFrom; i < min(p.Count(), k.cutFrom+batch); i++ {
+	for i := int(l.Gone); i < min(p.Count(), int(l.Gone)+batch); i++ {
 		frame := w.linear[:p.Len(i)]
 		p.Cut(i, frame)
 		if !w.restage(k, frame, entryOf(l).Segment()) {
 			break
 		}
 	}
-	k.cutFrom += w.sendRestaged(k)
-	if k.cutFrom < p.Count() {
+	l.Gone += uint16(w.sendRestaged(k))
+	k.backlog.Spend(w.queues.spent)
+	if int(l.Gone) < p.Count() {
+		k.backlog.Front().SetLabel(l)
 		return
 	}
 	w.ledger.Settle(entryOf(l))
@@ -196,14 +219,11 @@ func (w *worker) sendRestaged(k *sock) (frames int) {
 }
 
 // popFront removes the first packet from the queue of k.
-func (w *worker) popFront(k *sock) {
-	front := k.backlog.Front()
-	w.eng.queues.rows[front.Label().Ingress].from.Add(-1)
-	if k.is(anyXDP) {
-		w.eng.queues.rows[k.port].popped.Add(1)
-	}
-	k.backlog.Pop()
-	k.cutFrom = 0
+func (w *worker) popFront(k *sock) { w.removeQueued(k, k.backlog.Front()) }
+
+func (w *worker) removeQueued(k *sock, at fifo.Cursor) {
+	w.countLeaving(k, at.Label().Ingress)
+	k.backlog.Remove(at)
 	if k.backlog.Len() == 0 {
 		w.queues.socks = slices.DeleteFunc(w.queues.socks, func(s *sock) bool { return s == k })
 	}
@@ -211,18 +231,22 @@ func (w *worker) popFront(k *sock) {
 
 // dropFront drops the first packet of the queue of k.
 func (w *worker) dropFront(k *sock, reason walk.DropReason) {
-	front := k.backlog.Front()
-	l := front.Label()
-	lost := ledger.Packet{Pieces: front.AppendPieces(w.queues.pieces[:0]), Segments: int(l.Segments)}
+	w.dropQueued(k, k.backlog.Front(), reason)
+}
+
+// dropQueued drops a packet that [fifo.Queue.Remove] can remove.
+func (w *worker) dropQueued(k *sock, at fifo.Cursor, reason walk.DropReason) {
+	l := at.Label()
+	lost := ledger.Packet{Pieces: at.AppendPieces(w.queues.pieces[:0]), Segments: int(l.Segments)}
 	if p := &w.packets.whole; l.Segments > 0 && p.AcceptPieces(withoutVirtioHeader(lost.Pieces), lost.Pieces) == offload.Segments {
 		lost = w.ledger.Whole(p)
 	}
-	lost.Gone = k.cutFrom
+	lost.Gone = int(l.Gone)
 	w.ledger.LostQueued(entryOf(l), w.ledger.DeviceAt(k.port), lost, reason)
 	if reason == walk.ReasonReceiverCost {
-		w.noteOverload(k, lost.Frames())
+		w.noteOverload(k, ledger.Sender(l.Sender), lost.Frames())
 	}
-	w.popFront(k)
+	w.removeQueued(k, at)
 }
 
 // discardQueue drops all packets of the queue of k.
@@ -233,11 +257,18 @@ func (w *worker) discardQueue(k *sock, reason walk.DropReason) {
 	w.ledger.Publish()
 }
 
-// discardQueues drops the packets of the chosen sockets, whose ports are too slow for the time that is left.
-func (w *worker) discardQueues(chosen func(*sock) bool) {
+// discardSenders drops all packets of the chosen senders, whose ports are too slow for the time that is left.
+func (w *worker) discardSenders(chosen func(first fifo.Cursor) bool) {
 	for i := len(w.queues.socks) - 1; i >= 0; i-- {
-		if k := w.queues.socks[i]; chosen(k) {
-			w.discardQueue(k, walk.ReasonReceiverCost)
+		k := w.queues.socks[i]
+		for kept := 0; kept < k.backlog.Senders(); {
+			if chosen(k.backlog.Front()) {
+				w.dropFront(k, walk.ReasonReceiverCost)
+			} else {
+				k.backlog.Skip()
+				kept++
+			}
 		}
 	}
+	w.ledger.Publish()
 }

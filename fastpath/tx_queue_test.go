@@ -578,8 +578,9 @@ func TestQueuesDoNotAllocate(t *testing.T) {
 	k := w.byPort[p.id.Index()]
 	pieces := [][]byte{Fragments(r.sender.frame(p.mac, 8000), 1, 1480)[0]}
 	allocations := testing.AllocsPerRun(1000, func() {
-		w.enqueueFrame(k, labelOf(w.ledger.Injected()), pieces)
-		w.frontHasExpired(k)
+		w.enqueueFrame(k, labelOf(ledger.Injected()), pieces)
+		w.mayServe(k)
+		w.frontMustGo(k)
 		w.dropFront(k, walk.ReasonReceiverCost)
 	})
 	if allocations != 0 {

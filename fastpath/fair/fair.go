@@ -8,7 +8,7 @@
 //
 //  1. Each frame may take FrameTime. The time beyond that is the excess of a delivery.
 //  2. The worker delivers frames at once, until the excess of all ports adds up to maxDebt. It then queues further
-//     frames, and the later frames of a port wait behind those. Each round repays a part of the debt.
+//     frames, and a port's later frames enter its queue too. Each round repays a part of the debt.
 //  3. After each round the queues share a part of the worker's time, and they get all its idle time. Networks get equal
 //     shares, and so do the ports of one Network (start-time fair queueing; Goyal, Vin and Cheng, SIGCOMM 1996).
 //  4. The worker cannot interrupt a delivery. So a slow port gets few frames at a time. If a delivery is still too long,
@@ -154,7 +154,8 @@ func (s *Scheduler) EndService() {
 }
 
 // Charge accounts for a delivery of some frames between two times. "queued" is true if they came from the port's queue.
-func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bool) {
+// It returns the time that the delivery took, without the waits for a CPU.
+func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bool) time.Duration {
 	n := time.Duration(max(frames, 1))
 	took := time.Duration(ended - began)
 	if took > n*FrameTime+deliveryTime {
@@ -178,6 +179,7 @@ func (s *Scheduler) Charge(a *Account, frames int, began, ended int64, queued bo
 		net.book(overrun, began, ended)
 		a.Rest(net.bookedUntil - int64(restTolerance))
 	}
+	return took
 }
 
 // pay takes the time of a delivery from the time that the queues have.

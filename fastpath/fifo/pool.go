@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package fifo holds copies of the packets that wait for slow ports.
+// Package fifo holds copies of the packets that wait for slow ports. A packet waits only behind those of its own sender,
+// and a full queue drops from the sender that fills it.
 //
 // The queues of all workers take their pages from one [Pool], so their memory does not grow with the number of workers.
 // Each [Queue] belongs to one thread. Only NewPool allocates, and nothing locks.
@@ -16,8 +17,8 @@ import (
 )
 
 const (
-	// PoolSize is the most memory that a Pool takes. The queues share 16 MiB, of which one port can get half, and one
-	// Network two thirds.
+	// PoolSize is the most memory that a Pool takes. The queues share 16 MiB, of which one sender can get half, and
+	// one Network two thirds.
 	PoolSize = (sharedPages + extraPages + blockPages) * pageSize
 	// SmallSize replaces PoolSize while the Pool is small. One port then has room for 5,000 short frames.
 	SmallSize = (smallPages + extraPages + blockPages) * pageSize
@@ -37,14 +38,20 @@ type page = uint16
 type Pool struct {
 	memory []byte
 	taken  [pages / blockPages]atomic.Uint64 // has a bit for each page
-	next   [pages]page                       // the following page of the same queue; only that queue's thread uses it
 	used   atomic.Int32                      // the number of pages that queues hold or have reserved
 	dirty  atomic.Bool                       // true if a page was taken since the last Release
 	small  atomic.Bool
+
+	// Only the thread whose queue has a page uses these.
+	next  [pages]page   // the page in which the last packet of a page continues
+	items [pages]uint16 // the number of packets and records in a page
 }
 
 // A Usage counts the pages that the queues of one port, or of one Network, hold at all workers.
-type Usage struct{ pages atomic.Int32 }
+type Usage struct {
+	pages   atomic.Int32
+	senders atomic.Int32 // only for a port
+}
 
 // NewPool reserves the addresses of a Pool. The kernel adds memory only when a queue writes there.
 func NewPool() (*Pool, error) {

@@ -47,6 +47,7 @@ type Options struct {
 // goroutine may read a [Row].
 type Ledger struct {
 	ingress   uint16 // the row of the device whose frames the worker is processing
+	sender    Sender // that of the current frame
 	index     int    // the index of the current frame in its batch
 	recording token  // the record of the current frame; 0 if it has none
 	// attentive is true if a capture or the flow log wants to see each frame of the current batch.

@@ -54,7 +54,7 @@ func (l *Ledger) lostInWalk(f *walk.Frame) {
 func (l *Ledger) Lost(f *walk.Frame, reason walk.DropReason) {
 	l.pieces = append(l.pieces[:0], f.Bytes())
 	l.lose(&loss{
-		Entry: Entry{l.recording, l.ingress, f.Verdict}.Segment(), Packet: Packet{Pieces: l.pieces},
+		Entry: Entry{l.sender, l.recording, l.ingress, f.Verdict}.Segment(), Packet: Packet{Pieces: l.pieces},
 		reason: reason, to: l.targetOf(f), frame: f,
 	})
 }

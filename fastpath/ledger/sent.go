@@ -14,6 +14,7 @@ import (
 // LostQueued or Settle, on the Ledger of any worker. Only copies for which Copied has returned false may share one.
 // Its fields are exported so that a queue can store them.
 type Entry struct {
+	Sender  Sender
 	Record  uint32
 	Ingress uint16 // the row of the device that has received the frame
 	Verdict walk.Verdict
@@ -27,7 +28,7 @@ func (l *Ledger) Queued(f *walk.Frame) Entry {
 	if l.recording != 0 {
 		l.hold()
 	}
-	return Entry{l.recording, l.ingress, f.Verdict}
+	return Entry{l.sender, l.recording, l.ingress, f.Verdict}
 }
 
 // hold keeps the record of the current frame incomplete until one more Entry has ended.
@@ -40,8 +41,9 @@ func (l *Ledger) hold() {
 	})
 }
 
-// Injected returns the Entry for a frame that the agent has built. Only its target counts such a frame.
-func (l *Ledger) Injected() Entry { return Entry{Ingress: l.ingress, Verdict: notReceived} }
+// Injected returns the Entry for a frame that the agent has built. Only its target counts such a frame, so it has the
+// row 0, which no device has.
+func Injected() Entry { return Entry{Sender: Agent, Verdict: notReceived} }
 
 // Part returns the Entry for buffer i of a frame. Only the first buffer counts.
 func (e Entry) Part(i int) Entry {

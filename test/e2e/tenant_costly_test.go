@@ -45,6 +45,46 @@ func costlyDatagram() (b []byte) {
 	return b
 }
 
+// The ping is sent after the node has received the flood, and must be answered while much of that still waits.
+func TestPingsPassAFloodToASlowPod(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, defaults, lab.Routed)
+	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, ""))
+	here, there := c.node(lab.NodeOptions{Args: []string{"--workers=1"}}), c.node(lab.NodeOptions{})
+	slow, flooder, other := c.pod(here, 1), c.pod(there, 2), c.pod(there, 3)
+	c.must(here.Start(c.ctx))
+	c.must(there.Start(c.ctx))
+	c.must(here.WaitReady(c.ctx, 1))
+	c.must(there.WaitReady(c.ctx, 2))
+	awaitSessions(t, here, there)
+	flood := c.udpFlows(flooder, slow, slow.IP4(), 1)
+	c.makeCostly(flood.receiver)
+	received := func() (frames uint64) {
+		s := c.status(here)
+		for _, u := range s.AllUplinks() {
+			frames += u.RX
+		}
+		return frames
+	}
+	sent := 0
+	waiting := func() int { return sent - int(c.portOfPod(slow).TX+c.droppedAsCostly(here)) }
+	// A burst fits into the sockets on its way even if no worker runs.
+	const burst = 100
+	testkit.Until(t, "a ping has passed the flood", func() bool {
+		for range 3 {
+			before := received()
+			for range burst {
+				_, err := flood.senders[0].Write(costlyDatagram())
+				c.must(err)
+			}
+			sent += burst
+			testkit.Until(t, "the node has received the burst", func() bool { return received() >= before+burst })
+		}
+		c.ping(other, 1, slow.IP4().String())
+		return waiting() > burst
+	})
+}
+
 // The kernel runs a pod's socket filter on the worker's thread. The worker must keep serving the pod's neighbours, and
 // report the pod once it loses frames.
 func TestCostlyReceiverCostsOnlyItself(t *testing.T) {
