@@ -113,7 +113,7 @@ func whyAllowed(c *walk.PolicyCheck, d *Decision) string {
 	case conntrack.Fragment:
 		return "it is a later fragment, and " + allows("a flow between the two hosts")
 	case conntrack.PickedUp:
-		return "the port still picks up older connections, and " + allows("this one")
+		return "the port picks up connections that its flow table lacks, and " + allows("this one")
 	}
 	return allows("it")
 }

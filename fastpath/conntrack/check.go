@@ -74,10 +74,13 @@ func (c *Checker) Check(t *Table, p *Packet, r Rules, now int64) Verdict {
 	if word != nil && p.kind != request {
 		v, e = p.checkTracked(r, old)
 	} else {
-		v, e = c.checkNew(p, r, hash, t.picksUp(now))
+		v, e = c.checkNew(t, p, r, hash, now)
 	}
 	if v.Passes() && e != 0 && !c.DryRun {
 		e = p.advance(e, now>>tickShift)
+		if p.repeatsQuestion(e) && t.crowded(hash, now>>tickShift) {
+			e |= asksAgain
+		}
 		if e != old {
 			t.store(p, hash, word, old, e, now>>tickShift)
 		}
@@ -110,11 +113,12 @@ func (p *Packet) checkTracked(r Rules, e entry) (Verdict, entry) {
 
 // checkNew decides a packet that is in no tracked flow. It also returns the entry for the flow, or 0 if the packet
 // opens none.
-func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdict, entry) {
+func (c *Checker) checkNew(t *Table, p *Packet, r Rules, hash uint64, now int64) (Verdict, entry) {
 	outbound := p.Direction == rules.Egress
+	picksUp := t.picksUp(now)
 	if p.judge(r, p.Direction) == Denied {
 		switch {
-		case !picksUp || !p.continues || p.judge(r, p.Direction.Reverse()) == Denied:
+		case !p.continues || !t.mayHaveMissed(p, hash, now) || p.judge(r, p.Direction.Reverse()) == Denied:
 			return Denied, 0
 		case outbound && p.kind == middle:
 			return PickedUp, newEntry(hash, rules.Ingress) | openerUnknown
@@ -125,15 +129,29 @@ func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdi
 	if p.kind == response || p.kind == reset || c.DryRun {
 		return ByRule, 0
 	}
-	if p.kind == middle && (outbound || picksUp) {
+	// A SYN begins its flow. Any other packet of the port may be a reply, if the rules let the other host open the flow.
+	mayBeReply := outbound && p.kind != request && p.judge(r, rules.Ingress) != Denied
+	switch {
+	case p.kind == middle && mayBeReply:
+		return ByRule, newEntry(hash, rules.Ingress) | answered | openerUnknown
+	case p.kind == middle && (outbound || picksUp):
 		return ByRule, newEntry(hash, p.Direction) | answered | openerUnknown
-	}
-	// No datagram shows whether it begins its flow. One from a server that an ingress rule allows may be a reply.
-	mayBeReply := p.kind == datagram && picksUp && outbound && p.localPort < p.remotePort
-	if mayBeReply && r.Isolates(rules.Ingress) && p.judge(r, rules.Ingress) != Denied {
+	case !mayBeReply:
+		return ByRule, newEntry(hash, p.Direction)
+	case picksUp && p.localPort < p.remotePort && r.Isolates(rules.Ingress): // the port seems to be the server
 		return ByRule, newEntry(hash, rules.Ingress) | openerUnknown
 	}
-	return ByRule, newEntry(hash, p.Direction)
+	return ByRule, newEntry(hash, rules.Egress) | dispensable
+}
+
+// mayHaveMissed reports whether the table may lack a connection in which p is a reply. "hash" is any hash of p.
+func (t *Table) mayHaveMissed(p *Packet, hash uint64, now int64) bool {
+	return t.picksUp(now) || (p.Direction == rules.Ingress && t.hasLost(hash))
+}
+
+// repeatsQuestion reports whether p is a datagram from the opener of the answered flow e.
+func (p *Packet) repeatsQuestion(e entry) bool {
+	return e&(answered|connected|closed) == answered && p.kind == datagram && p.Direction == e.opener()
 }
 
 // advance returns the entry e after the packet p. It reads no sequence numbers, so a forged reset only limits the
@@ -141,7 +159,17 @@ func (c *Checker) checkNew(p *Packet, r Rules, hash uint64, picksUp bool) (Verdi
 //
 // Checking sequence numbers would lose connections whenever the table has missed packets.
 func (p *Packet) advance(e entry, tick int64) entry {
-	if p.Direction != e.opener() && p.kind != reset {
+	isReply := p.Direction != e.opener()
+	if p.protocol != packet.ProtoTCP && p.protocol != packet.ProtoSCTP {
+		if isReply {
+			e = e&^asksAgain | answered
+		}
+		if e&answered == 0 || p.kind == response {
+			return e.until(tick + briefLife)
+		}
+		return e.until(tick + datagramLife)
+	}
+	if isReply && p.kind != reset {
 		e |= answered
 	}
 	if p.fin && p.Direction == rules.Egress {
@@ -149,14 +177,13 @@ func (p *Packet) advance(e entry, tick int64) entry {
 	} else if p.fin {
 		e |= finFromPeer
 	}
-	const closed = finFromPeer | finFromPort
 	switch {
+	case p.kind == reset && (e&answered == 0 || e&closed == finFromPort): // these would pass for open questions
+		return (e&^(connected|asksAgain) | dispensable).until(tick + briefLife)
 	case e&answered == 0, e&closed == closed, p.kind == reset, p.kind == response:
 		return (e &^ connected).until(tick + briefLife)
-	case p.protocol == packet.ProtoSCTP: // picot does not see the end of an association, so it claims its word briefly
+	case p.protocol == packet.ProtoSCTP: // picot does not see the end of an association, so its entry expires soon
 		return (e | connected).until(tick + datagramLife)
-	case p.protocol != packet.ProtoTCP:
-		return e.until(tick + datagramLife)
 	case e&closed != 0:
 		return (e | connected).until(tick + halfClosedLife)
 	}
@@ -168,7 +195,10 @@ func (p *Packet) advance(e entry, tick int64) entry {
 func (t *Table) store(p *Packet, hash uint64, word *atomic.Uint64, old, e entry, tick int64) {
 	// The hosts' entry comes first, because in a full bucket it could displace the new flow.
 	hosts := t.hash(p, anyFlow(e.opener()))
-	fresh := newEntry(hosts, e.opener()).until(tick + datagramLife)
+	fresh := (newEntry(hosts, e.opener()) | answered).until(tick + datagramLife)
+	if p.kind == datagram {
+		fresh |= e & dispensable
+	}
 	if w, was := t.find(hosts, tick); w == nil {
 		t.insert(hosts, fresh, tick)
 	} else if was != fresh {
@@ -205,8 +235,9 @@ func (c *Checker) checkFragment(t *Table, p *Packet, r Rules, now int64) Verdict
 		return Denied
 	}
 	now, opener := c.clock(t, now), p.Direction.Reverse()
-	word, _ := t.find(t.hash(p, anyFlow(opener)), now>>tickShift)
-	mayReply := word != nil || (p.continues && t.picksUp(now))
+	hash := t.hash(p, anyFlow(opener))
+	word, _ := t.find(hash, now>>tickShift)
+	mayReply := word != nil || (p.continues && t.mayHaveMissed(p, hash, now))
 	runtime.KeepAlive(t)
 	if mayReply && r.Permits(opener, rules.AnyPort) {
 		return Fragment

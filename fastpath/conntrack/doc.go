@@ -5,6 +5,7 @@
 //	packet.go  reads the flow of a frame, and refuses what could hide it
 //	check.go   decides a packet from the table and the port's rules
 //	table.go   stores the flows of one port, in words that all workers share
+//	room.go    chooses the flow that a full table forgets
 //
 // The table holds no verdict. Each packet is checked against the current rules for the direction in which its flow
 // was opened, so a change of the rules needs no change of the table.

@@ -36,6 +36,7 @@ func TestSavedFlows(t *testing.T) {
 		hash := old.hash(p, p.between())
 		old.store(p, hash, nil, 0, (newEntry(hash, rules.Ingress) | flag).until(tick+int64(i)), tick)
 	}
+	old.noteLost(entry(old.hash(flow(0), 0)))
 	var written []byte
 	for i := range words {
 		written = binary.LittleEndian.AppendUint64(written, words[i].Load())
@@ -47,6 +48,7 @@ func TestSavedFlows(t *testing.T) {
 		}
 		table := Open(words, now)
 		meaning := map[string]any{"picks up now": table.PicksUp(), "picks up a day later": Open(words, now+24*time.Hour).PicksUp()}
+		meaning["has lost a connection"] = table.hasLost(table.hash(flow(0), 0))
 		for i, flag := range flags {
 			p := flow(i)
 			_, e := table.find(table.hash(p, p.between()), tick)

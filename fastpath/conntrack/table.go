@@ -3,7 +3,6 @@
 package conntrack
 
 import (
-	"math"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -16,21 +15,20 @@ import (
 const Format = 3
 
 const (
-	// Words is the size of a port's table, which holds 65,536 flows in 512 KiB.
+	// Words is the size of a port's table, which holds 65,536 entries in 512 KiB. The port's own flows get 49,152.
 	Words = headerWords + 4096*bucketWords
-	// FewWords is the size of a table for 2,048 flows.
+	// FewWords is the size of a table for 2,048 entries.
 	FewWords = headerWords + 128*bucketWords
 )
 
 const (
-	// A table begins with the key of its hash and the time at which it stops picking up. The buckets follow.
+	// A table begins with the key of its hash, the time at which it stops picking up, and the hosts to which it has lost
+	// connections. The buckets follow.
 	keyWords    = 8
 	pickUpWord  = keyWords
+	lostWord    = pickUpWord + 1
 	headerWords = bucketWords // keeps the buckets aligned with cache lines
 	bucketWords = 16
-	// maxOwn is the number of flows in a bucket that the port may have opened. The others' flows cannot displace
-	// those, so they need words of their own.
-	maxOwn = 12
 )
 
 // entry is one flow in one word, so that a worker changes it with a single instruction. 0 is no flow.
@@ -43,8 +41,8 @@ const (
 	answered entry = 1 << iota // both ends have sent
 	finFromPeer
 	finFromPort
-	// connected marks an open TCP or SCTP connection, which may be idle for any time. When its entry expires, it only
-	// loses its claim to its word, and stays until a new flow finds no other.
+	// connected marks an open TCP or SCTP connection, which may be idle for any time. When its entry expires, it stays
+	// until a new flow finds no other word.
 	connected
 	openedByPort
 	// openerUnknown marks a flow whose beginning the table has missed. The rules of either direction may allow it.
@@ -57,12 +55,27 @@ const (
 	tickShift   = 34 // a tick has 17 seconds
 )
 
+const (
+	closed        = finFromPeer | finFromPort
+	ownConnection = connected | openedByPort
+
+	// Without the flag connected, the two flags of a FIN have a second meaning.
+
+	// dispensable marks a flow that has ended, or whose replies the rules allow without an entry.
+	dispensable = finFromPeer
+	// asksAgain marks an answered datagram flow whose opener has sent last. A resolver soon uses each port again. Only a
+	// crowded bucket keeps the flag, because it costs a write whenever the direction changes.
+	asksAgain = finFromPort
+)
+
 // These are the times for which a flow may be idle, in ticks. A flow stays for up to two ticks more.
 const (
 	briefLife      = int64(2*time.Minute) >> tickShift // without an answer, and after the end of a connection
 	datagramLife   = int64(3*time.Minute) >> tickShift
 	halfClosedLife = int64(15*time.Minute) >> tickShift
 	connectionLife = int64(PickUpFor) >> tickShift
+	// maxLeft is the longest life that an entry can have left. The clock of another worker may be one tick ahead.
+	maxLeft = connectionLife + 3
 )
 
 // PickUpFor is how long a table picks up. An idle TCP connection keeps its claim to a word for the same time, which is
@@ -92,8 +105,7 @@ func (e entry) until(tick int64) entry {
 // left returns the number of ticks until the entry expires, or 0 if it has. The ticks wrap after 208 days, so an entry
 // that nothing has replaced by then returns for three hours. The rules still decide its packets.
 func (e entry) left(tick int64) int64 {
-	// The clock of another worker may be one tick ahead.
-	if n := (int64(e>>expiryShift) - tick) & expiryMask; n <= connectionLife+3 && e != 0 {
+	if n := (int64(e>>expiryShift) - tick) & expiryMask; n <= maxLeft && e != 0 {
 		return n
 	}
 	return 0
@@ -112,14 +124,7 @@ type bucket [bucketWords]atomic.Uint64
 // Table holds the flows of one port. It is safe for concurrent use, also by several processes that share its words. No
 // content of the words can make it fail.
 //
-// A flood displaces its own flows. In a full bucket a new flow displaces the one that expires first, within these
-// limits:
-//
-//   - Other hosts' flows never displace one that the port opened, so a flood cannot cut the port's own connections.
-//   - The port's own flows take at most maxOwn words, so a busy client can still serve.
-//   - A flow without an answer expires after two minutes, so a SYN flood displaces no connection.
-//   - If one remote host has most of a bucket's flows, one of those is displaced, so one client does not displace the
-//     others.
+// room.go decides which flow a full bucket forgets.
 //
 // A server may speak first after days, and a host need not send keep-alives. So the entry of an open connection stays
 // after it has expired, until a new flow finds no free word. An expired entry admits no packet that a connection with
@@ -199,7 +204,8 @@ func (t *Table) find(hash uint64, tick int64) (*atomic.Uint64, entry) {
 	return nil, 0
 }
 
-// insert stores a new entry. It gives up if other workers keep changing the word that it chooses.
+// insert stores a new entry. It gives up if the bucket has no room for it, or if other workers keep changing the word
+// that it chooses.
 func (t *Table) insert(hash uint64, e entry, tick int64) {
 	b := t.bucket(hash)
 	for range bucketWords {
@@ -210,65 +216,15 @@ func (t *Table) insert(hash uint64, e entry, tick int64) {
 				return // another worker has just stored the flow; a second entry would outlive the end of the first
 			}
 		}
-		if i := seen.room(e, tick); b[i].CompareAndSwap(uint64(seen[i]), uint64(e)) {
+		i := seen.room(e, tick)
+		if i < 0 {
+			return
+		}
+		if seen[i]&ownConnection == ownConnection && e&openedByPort != 0 {
+			t.noteLost(seen[i])
+		}
+		if b[i].CompareAndSwap(uint64(seen[i]), uint64(e)) {
 			return
 		}
 	}
-}
-
-// entries is a copy of a bucket.
-type entries [bucketWords]entry
-
-// room returns the index of the word that the new entry e should take.
-func (b *entries) room(e entry, tick int64) int {
-	free, idlest := -1, -1
-	own := 0
-	for i, old := range b {
-		switch {
-		case old.left(tick) != 0:
-			if old&openedByPort != 0 {
-				own++
-			}
-		case old&connected != 0:
-			if idlest < 0 || old.idle(tick) > b[idlest].idle(tick) {
-				idlest = i
-			}
-		case free < 0:
-			free = i
-		}
-	}
-	switch {
-	case (own >= maxOwn && e&openedByPort != 0) || own == bucketWords:
-		return b.victim(openedByPort, own, e, tick)
-	case free >= 0:
-		return free
-	case idlest >= 0:
-		return idlest
-	}
-	return b.victim(0, bucketWords-own, e, tick)
-}
-
-// victim returns the index of the flow that the new entry e displaces, among the n flows with the given opener. That is
-// the one that expires first. If one remote host has most of the flows, it is one of those, so that a flood from that
-// host spares the others.
-func (b *entries) victim(opener entry, n int, e entry, tick int64) (chosen int) {
-	var flows [1 << (64 - hostShift)]uint8
-	for _, old := range b {
-		if old&openedByPort == opener {
-			flows[old>>hostShift]++
-		}
-	}
-	lowest := int64(math.MaxInt64)
-	for j := range bucketWords {
-		// The hash breaks ties, so that a flood does not always displace the newest flow.
-		i := (j + int(e>>hashShift%bucketWords)) % bucketWords
-		rank := b[i].left(tick)
-		if 2*int(flows[b[i]>>hostShift]) <= n {
-			rank += expiryMask
-		}
-		if b[i]&openedByPort == opener && rank < lowest {
-			chosen, lowest = i, rank
-		}
-	}
-	return chosen
 }
