@@ -8,6 +8,7 @@ import (
 
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/internal/packet"
 )
 
 // Apply processes one message from the cluster: a change of a stored binding, the result of a
@@ -186,7 +187,11 @@ func (c *Core) onLost(e *entry, old model.Binding) {
 	tags := p.tags
 	if p.want.class == arpnd.None {
 		p.seen, p.tags = 0, 0
+		p.lastIP = packet.IP{}
 	}
+	p.checked = 0
+	p.silentSince = 0
+	p.yields = false
 	p.written = 0
 	p.writtenSeen = 0
 	p.router = 0
@@ -207,6 +212,9 @@ func (c *Core) onLost(e *entry, old model.Binding) {
 func (c *Core) clearBinding(e *entry) {
 	if !e.have {
 		return
+	}
+	if e.yields {
+		c.deleteAddressesOf(e)
 	}
 	old := *e.b
 	if old.Virtual && !old.MAC.IsZero() {

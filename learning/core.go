@@ -56,6 +56,7 @@ type Core struct {
 	unconfirmed  map[*entry]bool                       // the entries that are tentative or announced, or have claimants
 	members      map[string]map[string]int             // for each network, the number of FDB entries of each node
 	delayed      map[model.Key]delayedMove             // the bindings whose moves have had to wait; Findings removes the old ones
+	shortages    map[*port]*shortage                   // the ports that have new hosts near or at a limit
 	nodes        knownNodes
 	timers       timers
 	// newVLANs and refresh are the queues of the bindings whose refresh is due, with and without a changed VLAN.
@@ -91,8 +92,13 @@ type port struct {
 	// The array "reported" prevents repeated Events about the same limit of this port. It is indexed by the
 	// kind of Event. An element is 0 until the Event is sent, and then holds the value of the limit.
 	reported [numEventKinds]int
-	// limitedMAC is the last MAC whose address was refused because of a limit.
-	limitedMAC packet.MAC
+	// macsLimited is true if a MAC has found no room, and limitedMAC is the last MAC for which an address has found
+	// none. Both last until all waiting hosts have got room.
+	macsLimited bool
+	limitedMAC  packet.MAC
+	// checks limits the checks that make room for new hosts, and nextPass the passes that start them (room.go).
+	checks   pace
+	nextPass int64
 	// rateReported is the monotonic time of the last Event which said that the port exceeds its limit of
 	// observations per second.
 	rateReported int64
@@ -155,6 +161,13 @@ type localState struct {
 	tentative            tentative
 	announced            *announcement // nil unless a virtual address is about to move here
 
+	// checked is the time at which the host was last checked to make room (room.go). If it did not answer, silentSince is
+	// the time of that check's first probe. yields is true while the binding is to be deleted for a new host.
+	checked, silentSince int64
+	yields               bool
+	// lastIP is the last address that a MAC has used in ARP or ND. The MAC is checked for it if it has no Neighbor.
+	lastIP packet.IP
+
 	charged    table.PortID
 	chargedMAC packet.MAC
 
@@ -216,7 +229,7 @@ func NewCore(node string, o Options) (*Core, error) {
 		entries: map[model.Key]*entry{}, staticClaims: map[model.Key][]model.EndpointKey{},
 		nodes:   knownNodes{stale: map[string]bool{}, owners: map[string]ownerNode{}},
 		unbound: &model.Binding{}, noState: &localState{}, deadNodes: map[string]bool{}, held: map[model.EndpointKey]map[*entry]bool{}, bound: map[model.Key]map[packet.IP]bool{},
-		wanted: map[table.PortID]map[*entry]bool{}, delayed: map[model.Key]delayedMove{},
+		wanted: map[table.PortID]map[*entry]bool{}, delayed: map[model.Key]delayedMove{}, shortages: map[*port]*shortage{},
 		members: map[string]map[string]int{}, failed: map[*entry]bool{}, unconfirmed: map[*entry]bool{}, vacated: map[*entry]model.Binding{},
 	}
 	c.searching = searchState{limits: map[string]*searchLimits{}, recent: map[model.Key]recentSearches{}}
@@ -279,6 +292,7 @@ func (c *Core) Tick(now Now) {
 	for e := c.timers.due(now.Mono); e != nil; e = c.timers.due(now.Mono) {
 		c.reconcile(e)
 	}
+	c.relieveShortages()
 	c.retryFailed()
 	c.sendRefreshes()
 }
@@ -289,15 +303,19 @@ func (c *Core) Next() int64 {
 	if len(c.timers) > 0 {
 		next = c.timers[0].wake
 	}
-	if at := c.nextRefresh(); at != 0 && c.open {
-		if next == 0 || at < next {
-			next = at
-		}
+	if c.open {
+		next = earliest(next, c.nextRefresh())
 	}
-	if c.trialAt != 0 && (next == 0 || c.trialAt < next) {
-		next = c.trialAt
+	next = earliest(next, c.trialAt)
+	return earliest(next, c.nextPass())
+}
+
+// earliest returns the earlier of two times, of which 0 means never.
+func earliest(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
 	}
-	return next
+	return min(a, b)
 }
 
 // LastSeen gives the Core the workers' answer to an [Ask]. The argument "at" is the monotonic time of the

@@ -47,8 +47,10 @@ func TestLimitsOfAPort(t *testing.T) {
 		t.Errorf("%d refused with %d events, want 990 with 1", got, s.events[EventMACLimit])
 	}
 	for i := range 100 {
+		s.hosts[host{"A", "vm", macN(1), ipN(i + 1)}] = true
 		s.observe(a, "vm", macN(1), ipN(i+1), arpnd.Strong, 0)
 	}
+	s.advance(roomWait + time.Second)
 	if got := a.core.Stats().AddressLimit; got != 97 || s.events[EventAddressLimit] != 1 || len(s.store) != 13 {
 		t.Errorf("%d addresses refused with %d events, %d bindings, want 97 with 1, 13", got, s.events[EventAddressLimit], len(s.store))
 	}
@@ -65,6 +67,7 @@ func TestLimitsOfAPort(t *testing.T) {
 	for i := range 20 {
 		s.observe(a, "vm", macN(100+i), packet.IP{}, arpnd.Strong, 0)
 	}
+	s.advance(roomWait + time.Second)
 	if s.events[EventMACLimit] != 2 {
 		t.Errorf("%d events after the port had room again, want 2", s.events[EventMACLimit])
 	}

@@ -238,6 +238,15 @@ func (c *Core) decideOurs(e *entry) (model.Op, model.Binding) {
 	if !b.Same(*e.b) {
 		return model.OpUpdate, b
 	}
+	if e.yields && p != nil && c.hasLeft(e, p) {
+		if c.workersAgree(e, p) {
+			return model.OpDelete, model.Binding{}
+		}
+		return 0, model.Binding{}
+	}
+	if e.yields {
+		e.yields = false
+	}
 	if c.neverExpires(n, e) {
 		return 0, model.Binding{}
 	}
@@ -274,9 +283,12 @@ func (c *Core) expired(e *entry, p *port) bool {
 		c.wakeAt(e.seen + c.opt.Expiry.Nanoseconds())
 		return false
 	}
-	if p == nil {
-		return true
-	}
+	return p == nil || c.workersAgree(e, p)
+}
+
+// workersAgree is for a host on port p that seems silent. It asks the workers for the host's last frame, and returns
+// true once e.seen includes their answer.
+func (c *Core) workersAgree(e *entry, p *port) bool {
 	timeout := c.opt.AskTimeout.Nanoseconds()
 	if e.answered != 0 && c.now.Mono <= e.answered+timeout {
 		return true
@@ -356,10 +368,10 @@ func sortedIPs(set map[packet.IP]bool) []packet.IP {
 	})
 }
 
-func sortEntries(all []*entry) {
-	slices.SortFunc(all, func(a, b *entry) int {
-		return cmp.Or(
-			cmp.Compare(a.key.Network, b.key.Network), cmp.Compare(a.key.IP.Hi, b.key.IP.Hi),
-			cmp.Compare(a.key.IP.Lo, b.key.IP.Lo), cmp.Compare(a.key.MAC.Uint64(), b.key.MAC.Uint64()))
-	})
+func sortEntries(all []*entry) { slices.SortFunc(all, compareEntries) }
+
+func compareEntries(a, b *entry) int {
+	return cmp.Or(
+		cmp.Compare(a.key.Network, b.key.Network), cmp.Compare(a.key.IP.Hi, b.key.IP.Hi),
+		cmp.Compare(a.key.IP.Lo, b.key.IP.Lo), cmp.Compare(a.key.MAC.Uint64(), b.key.MAC.Uint64()))
 }

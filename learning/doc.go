@@ -29,6 +29,7 @@
 //	its endpoint was deleted or recreated, its port is down, | delete at once
 //	 or its network no longer learns or contains it          |
 //	the labels or the router flag have changed               | update
+//	the host is silent, and a new one needs its room         | delete, if the data path confirms that (room.go)
 //	the host was not seen for Expiry                         | delete, if the data path confirms that
 //	a Neighbor was not seen for Probe                        | probe the host, again every ProbeEvery
 //	the host was seen, and the last write is Refresh ago     | refresh, within the budget (refresh.go)

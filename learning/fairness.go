@@ -3,7 +3,6 @@
 package learning
 
 import (
-	"cmp"
 	"slices"
 
 	"picot.dev/picot/internal/model"
@@ -103,24 +102,29 @@ const (
 	changesPerMAC = 4
 )
 
-// macLimit returns the number of MACs that a port may learn.
-func (c *Core) macLimit(n *model.Network) int { return cmp.Or(n.Learning.MACs, c.opt.MaxMACs) }
-
-// addressLimit returns the number of IP addresses that a MAC may have.
-func (c *Core) addressLimit(n *model.Network) int {
-	return cmp.Or(n.Learning.AddressesPerMAC, c.opt.MaxAddresses)
-}
-
 // mayChange reports whether port p may create or change one more binding, and counts the change against the
 // port's rate limit. The limit exists because each change is a write to the API server, and a watch event for
 // every node of the network.
 func (c *Core) mayChange(p *port, n *model.Network) bool {
-	burst := changesPerMAC * max(c.macLimit(n), c.opt.MaxMACs, defaultMaxMACs)
-	if !p.changes.take(c.now.Mono, changeEvery, int64(burst)*changeEvery) {
+	if !c.takeChanges(p, n, 1) {
 		c.stats.ChangeLimit++
 		return false
 	}
 	return true
+}
+
+// takeChanges counts the given number of changes against the rate limit of port p, unless that is reached.
+func (c *Core) takeChanges(p *port, n *model.Network, count int) bool {
+	return p.changes.take(c.now.Mono, int64(count)*changeEvery, c.changeBurst(n))
+}
+
+// hasChangesLeft reports whether port p may create the bindings of one MAC and one address.
+func (c *Core) hasChangesLeft(p *port, n *model.Network) bool {
+	return int64(p.changes)+changeEvery-c.now.Mono < c.changeBurst(n)
+}
+
+func (c *Core) changeBurst(n *model.Network) int64 {
+	return int64(changesPerMAC*max(c.macLimit(n), c.opt.MaxMACs, defaultMaxMACs)) * changeEvery
 }
 
 // pace is a rate limit. It is a monotonic time, which each action advances by its cost.

@@ -17,7 +17,7 @@ func (c *Core) Findings(now Now) finding.List {
 		if cause, field := c.reachedLimit(p); cause != "" {
 			all = append(all, finding.Finding{
 				Code: finding.LearningLimit, Object: objectOf(p.Endpoint), Severity: finding.Workload,
-				Cause: cause, Remedy: "remove hosts behind the port, or raise spec.learning.limits." + field + " of the Network",
+				Cause: cause, Remedy: "raise spec.learning.limits." + field + " of the Network, or run fewer hosts behind the port at a time",
 			})
 		} else if limit := p.reported[EventRateLimit]; limit != 0 && now.Mono-p.rateExceeded < 60*second {
 			all = append(all, finding.Finding{
@@ -38,11 +38,11 @@ func (c *Core) reachedLimit(p *port) (cause, field string) {
 		return "", ""
 	}
 	n := c.networks[ep.Network]
-	if limit := c.macLimit(n); p.reported[EventMACLimit] != 0 && p.macs >= limit {
-		return fmt.Sprintf("the port has reached its limit of %d learned MACs, so further MACs are not learned", limit), "macs"
+	if limit := c.macLimit(n); p.macsLimited && p.macs >= limit {
+		return fmt.Sprintf("the port has reached its limit of %d learned MACs, and picot has found none to replace, so further MACs are not learned", limit), "macs"
 	}
 	if !p.limitedMAC.IsZero() && c.atAddressLimit(p, n, nil, p.limitedMAC) {
-		return fmt.Sprintf("%s has reached its limit of %d learned addresses, so further addresses are not learned", p.limitedMAC, c.addressLimit(n)), "addressesPerMAC"
+		return fmt.Sprintf("%s has reached its limit of %d learned addresses, and picot has found none to replace, so further addresses are not learned", p.limitedMAC, c.addressLimit(n)), "addressesPerMAC"
 	}
 	return "", ""
 }

@@ -24,8 +24,8 @@ func (s *sim) wantFindings(n *simNode, codes ...string) {
 	}
 }
 
-func TestLimitIsAFindingFromTheFirstRefusalUntilItIsRaised(t *testing.T) {
-	for name, host := range map[string]func(i int) (packet.MAC, packet.IP){
+func TestLimitIsAFindingFromTheFirstHostWithoutRoomUntilItIsRaised(t *testing.T) {
+	for name, nth := range map[string]func(i int) (packet.MAC, packet.IP){
 		"MACs":      func(i int) (packet.MAC, packet.IP) { return macN(i), packet.IP{} },
 		"addresses": func(i int) (packet.MAC, packet.IP) { return macN(1), ipN(i) },
 	} {
@@ -34,9 +34,11 @@ func TestLimitIsAFindingFromTheFirstRefusalUntilItIsRaised(t *testing.T) {
 			a := s.nodes[0]
 			for i := range 3 {
 				s.wantFindings(a)
-				mac, ip := host(i + 1)
+				mac, ip := nth(i + 1)
+				s.hosts[host{"A", "vm", mac, ip}] = true
 				s.observe(a, "vm", mac, ip, arpnd.Strong, 0)
 			}
+			s.advance(roomWait + time.Second)
 			s.wantFindings(a, "LearningLimit")
 			for _, n := range a.core.networks {
 				n.Learning.MACs = 3

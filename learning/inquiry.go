@@ -66,6 +66,7 @@ type inquiry struct {
 	began, next int64
 	// After each probe the Core sends an Ask, whose answer also proves that the workers have sent the probe.
 	asking, confirmed bool
+	forRoom           bool // the round is a check that makes room for a new host (room.go)
 
 	askers      []string // the nodes that wait for the result
 	silentUntil int64    // the time until which a candidate that answers gets the binding
@@ -227,7 +228,7 @@ func (c *Core) askOwner(e *entry, n *model.Network) {
 	case p != nil && !p.Up && e.b.Virtual: // a learned binding is deleted instead
 		c.ownerSilent(e, n, &p.searches)
 	case p == nil || !p.Up || e.want.class != arpnd.None:
-	case c.talksWithoutAddress(e):
+	case !q.forRoom && c.talksWithoutAddress(e):
 		c.ownerPresent(e)
 		return
 	case q.probes > 0 && !q.confirmed:
@@ -235,7 +236,12 @@ func (c *Core) askOwner(e *entry, n *model.Network) {
 		c.out.Asks = append(c.out.Asks, Ask{Key: e.key, Port: p.ID, IP: e.key.IP, MAC: e.mac()})
 		return
 	case q.probes == ownerProbes:
-		c.ownerSilent(e, n, &p.searches)
+		if q.forRoom {
+			e.silentSince = q.began
+		}
+		if !q.forRoom || c.now.Mono < q.until {
+			c.ownerSilent(e, n, &p.searches)
+		}
 	case c.probeOwner(e, n, p):
 		if q.probes == 0 {
 			q.began = c.now.Mono
@@ -259,6 +265,7 @@ func (q *inquiry) endRound(now int64) {
 	q.doubt = 0
 	q.probes = 0
 	q.asking = false
+	q.forRoom = false
 	q.ended = now
 	q.pause = min(max(2*q.pause, doubtPause), maxPause)
 }
@@ -269,11 +276,28 @@ const maxOwnerAddresses = 8
 // probeOwner probes the owner of e on its port p, and reports whether it could.
 func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 	x := Probe{Port: p.ID, IP: e.key.IP, MAC: e.mac(), Tags: e.tags, Decisive: e.inquiry.probes > 0}
+	send := func(x Probe) bool {
+		if e.inquiry.forRoom { // startCheck has counted it
+			c.sendProbe(x)
+			return true
+		}
+		return c.tryProbe(x)
+	}
 	if !e.key.IsNeighbor() {
 		all := sortedIPs(c.bound[e.key])
-		for _, ip := range all[:min(len(all), maxOwnerAddresses)] {
+		if !e.inquiry.forRoom {
+			all = all[:min(len(all), maxOwnerAddresses)]
+		} else if len(all) == 0 && e.lastIP != (packet.IP{}) {
+			x.IP = e.lastIP // no echo request, because another host may have this address now
+			return send(x)
+		}
+		for _, ip := range all {
 			x.IP = ip
-			sent = c.tryProbe(c.withEcho(x, n, e.inquiry.probes-1)) || sent
+			x.Tags = e.tags
+			if a := c.entries[model.IPKey(n.Name, ip)]; a.b.Node == c.node {
+				x.Tags = a.tags // one MAC can have addresses in several VLANs
+			}
+			sent = send(c.withEcho(x, n, e.inquiry.probes-1)) || sent
 		}
 		return sent
 	}
@@ -283,7 +307,7 @@ func (c *Core) probeOwner(e *entry, n *model.Network, p *port) (sent bool) {
 	if e.b.Virtual {
 		x.Tags = c.tagsOf(n.Name, e.b.MAC)
 	}
-	return c.tryProbe(c.withEcho(x, n, e.inquiry.probes-1))
+	return send(c.withEcho(x, n, e.inquiry.probes-1))
 }
 
 // onAsked processes the workers' answer to the Ask of a round. They last saw the owner of e at the given time, or
@@ -314,6 +338,7 @@ func (c *Core) ownerPresent(e *entry) {
 		return
 	}
 	q.endRound(c.now.Mono)
+	e.silentSince = 0
 	for _, node := range q.askers {
 		c.notify(e, snoop.Present, node)
 	}

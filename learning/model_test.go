@@ -461,6 +461,7 @@ func (w *walk) observe(node *simNode, name string) {
 	w.m.observe(node.name, name, mac, ip, class, router)
 	if _, ok := node.ports[name]; ok {
 		w.sim.observe(node, name, mac, ip, class, flags)
+		clear(node.core.shortages) // the model has no probes, so no host waits for room; room_test.go covers that
 	}
 }
 

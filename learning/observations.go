@@ -5,7 +5,6 @@ package learning
 import (
 	"picot.dev/picot/arpnd"
 	"picot.dev/picot/fastpath/snoop"
-	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
 )
@@ -14,6 +13,10 @@ import (
 func (c *Core) Observe(o snoop.Observation, now Now) {
 	c.now = now
 	c.stats.Observations++
+	c.learnFrom(o)
+}
+
+func (c *Core) learnFrom(o snoop.Observation) {
 	p := c.ports[o.Port]
 	if p == nil || !p.Up {
 		c.stats.NoPort++
@@ -36,8 +39,13 @@ func (c *Core) Observe(o snoop.Observation, now Now) {
 		c.stats.Gateway++
 		return
 	}
-	o.Time = min(o.Time, now.Mono)
+	o.Time = min(o.Time, c.now.Mono)
 	here := c.observeMAC(p, ep, n, &o)
+	if here && o.Class == arpnd.Strong && o.IP != (packet.IP{}) {
+		if f := c.entries[model.MACKey(n.Name, o.MAC)]; f != nil && f.charged == p.ID {
+			f.lastIP = o.IP
+		}
+	}
 	switch {
 	case !here || o.IP == packet.IP{}:
 	case n.Gateway.Has(o.IP.Addr()), n.IsServer(o.IP.Addr()), foreignNextHop(n, ep, o.IP):
@@ -85,9 +93,9 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *snoo
 		c.stats.Contested++ // picot's own probes must not keep a duplicate MAC moving
 		return false
 	}
-	if (e == nil || e.charged != p.ID) && p.macs >= c.macLimit(n) {
+	if c.atMACLimit(p, n, e) {
 		c.stats.MACLimit++
-		c.reportLimit(p, EventMACLimit, k, c.macLimit(n))
+		c.waitForRoom(p, n, o)
 		return false
 	}
 	if !c.mayChange(p, n) {
@@ -102,6 +110,7 @@ func (c *Core) observeMAC(p *port, ep *model.Endpoint, n *model.Network, o *snoo
 		x.tags = o.Tags
 	}
 	c.addClaim(e, pendingClaim{class: o.Class, port: p.ID, at: o.Time, tags: o.Tags})
+	c.noteArrival(p, n, allMACs())
 	if o.Class != arpnd.Weak {
 		c.follow(k, p, ep, o)
 	}
@@ -235,13 +244,13 @@ func (c *Core) observeIP(p *port, ep *model.Endpoint, n *model.Network, o *snoop
 		return
 	case c.atAddressLimit(p, n, e, o.MAC):
 		c.stats.AddressLimit++
-		p.limitedMAC = o.MAC
-		c.reportLimit(p, EventAddressLimit, model.MACKey(n.Name, o.MAC), c.addressLimit(n))
+		c.waitForRoom(p, n, o)
 		return
 	case (e == nil || e.want.class == arpnd.None || !e.wantedBy(p, o.MAC)) && !c.mayChange(p, n):
 		return
 	}
 	c.addClaim(c.entry(k), pendingClaim{class: class, port: p.ID, at: o.Time, mac: o.MAC, router: router, tags: o.Tags})
+	c.noteArrival(p, n, quota(o.MAC))
 }
 
 // evidenceForFreeAddress returns the strength of o for an address that no member has or claims.
@@ -323,69 +332,7 @@ func (c *Core) dropWant(e *entry) {
 		// This node does not own the binding, so forget the time and the VLAN tags of the host's last frame
 		// on this node.
 		e.seen, e.tags = 0, 0
-	}
-}
-
-func (c *Core) reportLimit(p *port, kind EventKind, k model.Key, most int) {
-	if p.reported[kind] != 0 {
-		return
-	}
-	p.reported[kind] = most
-	c.event(Event{Kind: kind, Key: k, Endpoint: c.ref(p.Endpoint), Limit: most})
-}
-
-// updateCounts keeps each port's count of learned MACs and IP addresses up to date after the entry e has
-// changed. The address of e counts for the port that is about to get it, or else for the port that has it
-// now.
-func (c *Core) updateCounts(e *entry) {
-	var id table.PortID
-	var mac packet.MAC
-	switch {
-	case e.want.class != arpnd.None:
-		id, mac = e.want.port, e.want.mac
-	case e.inFlight.Seq != 0 && setsOwner(e.inFlight.Op) && !e.inFlight.New.Static:
-		// The binding is no longer wanted, but an unfinished write to the API server may still store it.
-		// Until that write ends, the binding counts against its port's limit of learned addresses.
-		if p := c.portOf[e.inFlight.New.Endpoint.EndpointKey]; p != nil {
-			id, mac = p.ID, e.inFlight.New.MAC
-		}
-	case e.have && !e.b.Static && e.b.Node == c.node:
-		if p := c.portOf[e.b.Endpoint.EndpointKey]; p != nil {
-			id, mac = p.ID, e.b.MAC
-		}
-	}
-	if id == e.charged && mac == e.chargedMAC {
-		return
-	}
-	c.charge(e, -1)
-	own := c.local(e)
-	own.charged = id
-	own.chargedMAC = mac
-	c.charge(e, 1)
-}
-
-func (c *Core) charge(e *entry, n int) {
-	p := c.ports[e.charged]
-	if p == nil {
-		return
-	}
-	if !e.key.IsNeighbor() {
-		p.macs += n
-		p.rearmEvent(EventMACLimit, p.macs)
-		return
-	}
-	p.addresses[e.chargedMAC] += n
-	p.rearmEvent(EventAddressLimit, p.addresses[e.chargedMAC])
-	if p.addresses[e.chargedMAC] == 0 {
-		delete(p.addresses, e.chargedMAC)
-	}
-}
-
-// rearmEvent lets a port report again that it has reached its limit of MACs or addresses. It does so only
-// after count has fallen below three quarters of that limit.
-func (p *port) rearmEvent(kind EventKind, count int) {
-	if count*4 < p.reported[kind]*3 {
-		p.reported[kind] = 0
+		e.lastIP = packet.IP{}
 	}
 }
 

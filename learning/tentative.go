@@ -46,7 +46,7 @@ func (c *Core) noteTentative(p *port, n *model.Network, o *snoop.Observation) {
 	}
 	_, static := c.staticHolder(k, e)
 	taken := e != nil && (e.have || e.want.class != arpnd.None)
-	if static || taken || c.staticLinkLocal(n, o.IP) || c.atAddressLimit(p, n, e, o.MAC) {
+	if static || taken || c.staticLinkLocal(n, o.IP) {
 		return
 	}
 	if (e == nil || e.tentative.port != p.ID) && p.tentatives >= maxTentative {
@@ -93,13 +93,4 @@ func (c *Core) probeTentative(e *entry) {
 	}
 	e.tentative = v
 	c.wakeAt(v.next)
-}
-
-// atAddressLimit reports whether a MAC on port p may learn no further IP address, because it has reached its
-// limit. It returns false if the IP address of the entry e already counts towards that limit.
-func (c *Core) atAddressLimit(p *port, n *model.Network, e *entry, mac packet.MAC) bool {
-	if e != nil && e.charged == p.ID && e.chargedMAC == mac {
-		return false
-	}
-	return p.addresses[mac] >= c.addressLimit(n)
 }

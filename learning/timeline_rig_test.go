@@ -89,7 +89,7 @@ func (l *timeline) end() {
 	for _, k := range slices.Collect(maps.Keys(l.stored)) {
 		l.remove(k)
 	}
-	left := []int{len(l.entries), len(l.ports), len(l.portOf), len(l.endpoints), len(l.staticClaims), len(l.held), len(l.bound), len(l.members), len(l.wanted), len(l.timers), cap(l.refresh)}
+	left := []int{len(l.entries), len(l.ports), len(l.portOf), len(l.endpoints), len(l.staticClaims), len(l.held), len(l.bound), len(l.members), len(l.wanted), len(l.shortages), len(l.timers), cap(l.refresh)}
 	if slices.Max(left) > 0 || *l.noState != (localState{}) {
 		l.t.Errorf("the Core still has state after everything was deleted: table sizes %v, shared localState %+v", left, *l.noState)
 	}

@@ -152,9 +152,9 @@ func TestTimelineOfLimits(t *testing.T) {
 		"a second limit event needs a fall below three quarters of the limit": func(l *timeline) {
 			oldest, next := 1, 1
 			for _, x := range []struct {
-				free int
-				want string
-			}{{0, "0s MAC limit mac99 7, 0s MACLimit 1"}, {2, "0s MACLimit 2"}, {3, "0s MAC limit mac99 7, 0s MACLimit 3"}} {
+				free          int
+				count, report string
+			}{{0, "0s MACLimit 1", "5s MAC limit mac99 7"}, {2, "5s MACLimit 2", ""}, {3, "10s MACLimit 3", "15s MAC limit mac99 7"}} {
 				for range x.free {
 					l.put(macKey(oldest), atB(0))
 					oldest++
@@ -164,18 +164,19 @@ func TestTimelineOfLimits(t *testing.T) {
 				}
 				l.log = nil
 				l.frame(weak, 7, 99, 99)
-				l.want(x.want)
+				l.want(x.count)
+				l.elapsed += roomWait
+				l.Tick(l.time())
+				l.want(x.report)
 			}
 		},
 		"the address limit applies to each MAC": func(l *timeline) {
 			l.learn(1)
 			l.frame(strong, 7, 1, 2)
-			l.frame(weak, 7, 1, 3, snoop.DAD)
 			l.frame(strong, 7, 2, 1)
 			l.frame(strong, 7, 1, 2)
 			l.frame(strong, 7, 1, 4)
-			l.until(10 * sec)
-			l.want("0s address limit mac1 7, 0s AddressLimit 1, 0s create mac2 7, 0s update ip1 7, 0s create ip2 7, 0s address limit mac1 7, 0s AddressLimit 2")
+			l.want("0s AddressLimit 1, 0s create mac2 7, 0s update ip1 7, 0s create ip2 7, 0s AddressLimit 2")
 		},
 		"dropped observations cause at most one event in ten minutes": func(l *timeline) {
 			for _, at := range []time.Duration{0, 599 * sec, 600 * sec} {

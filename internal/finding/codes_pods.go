@@ -57,8 +57,8 @@ const (
 	// picot reports it if both ports keep answering its probes, or if the binding moves between them faster than picot
 	// allows.
 	DuplicateAddress Code = "DuplicateAddress"
-	// LearningLimit means that a port has reached its limit of learned MACs or addresses, and picot has refused to
-	// learn another one.
+	// LearningLimit means that a port has reached its limit of learned MACs or addresses, and picot has found no silent
+	// host that a new one could replace.
 	LearningLimit Code = "LearningLimit"
 	// LearningRateLimit means that a port showed more new source addresses per second than picot learns, within
 	// the last minute.
