@@ -77,9 +77,13 @@ func (c *Checker) Check(t *Table, p *Packet, r Rules, now int64) Verdict {
 		v, e = c.checkNew(t, p, r, hash, now)
 	}
 	if v.Passes() && e != 0 && !c.DryRun {
-		e = p.advance(e, now>>tickShift)
-		if p.repeatsQuestion(e) && t.crowded(hash, now>>tickShift) {
-			e |= asksAgain
+		if p.hasConnection() {
+			e = p.advanceConnection(e, now>>tickShift)
+		} else {
+			e = p.advanceDatagram(e, now>>tickShift)
+			if p.repeatsQuestion(e) && t.crowded(hash, now>>tickShift) {
+				e |= asksAgain
+			}
 		}
 		if e != old {
 			t.store(p, hash, word, old, e, now>>tickShift)
@@ -151,25 +155,39 @@ func (t *Table) mayHaveMissed(p *Packet, hash uint64, now int64) bool {
 
 // repeatsQuestion reports whether p is a datagram from the opener of the answered flow e.
 func (p *Packet) repeatsQuestion(e entry) bool {
-	return e&(answered|connected|closed) == answered && p.kind == datagram && p.Direction == e.opener()
+	return e&(answered|asksAgain|dispensable) == answered && p.kind == datagram && p.Direction == e.opener()
 }
 
-// advance returns the entry e after the packet p. It reads no sequence numbers, so a forged reset only limits the
-// time for which the connection may be idle before its next packet.
+// hasConnection reports whether the protocol of p has connections.
+func (p *Packet) hasConnection() bool {
+	return p.protocol == packet.ProtoTCP || p.protocol == packet.ProtoSCTP
+}
+
+// advance returns the entry e after the packet p. Check makes the same choice itself, which saves a call.
+func (p *Packet) advance(e entry, tick int64) entry {
+	if p.hasConnection() {
+		return p.advanceConnection(e, tick)
+	}
+	return p.advanceDatagram(e, tick)
+}
+
+// advanceDatagram is advance for a protocol without connections. Keep it small enough to be inlined.
+func (p *Packet) advanceDatagram(e entry, tick int64) entry {
+	if p.Direction != e.opener() {
+		e = e&^asksAgain | answered
+	}
+	if e&answered != 0 && p.kind != response {
+		tick += datagramLife - briefLife
+	}
+	return e.until(tick + briefLife)
+}
+
+// advanceConnection is advance for TCP and SCTP. It reads no sequence numbers, so a forged reset only limits the time for
+// which the connection may be idle before its next packet.
 //
 // Checking sequence numbers would lose connections whenever the table has missed packets.
-func (p *Packet) advance(e entry, tick int64) entry {
-	isReply := p.Direction != e.opener()
-	if p.protocol != packet.ProtoTCP && p.protocol != packet.ProtoSCTP {
-		if isReply {
-			e = e&^asksAgain | answered
-		}
-		if e&answered == 0 || p.kind == response {
-			return e.until(tick + briefLife)
-		}
-		return e.until(tick + datagramLife)
-	}
-	if isReply && p.kind != reset {
+func (p *Packet) advanceConnection(e entry, tick int64) entry {
+	if p.Direction != e.opener() && p.kind != reset {
 		e |= answered
 	}
 	if p.fin && p.Direction == rules.Egress {
