@@ -64,6 +64,7 @@ type Agent struct {
 	// learner learns bindings from the workloads' traffic. It is nil if the agent reads manifests.
 	learner    *learner.Learner
 	checkpoint *checkpoint.File
+	manifests  acceptedManifests
 
 	// inherited is the number of updates that were queued when this agent took over. The old agent has logged them.
 	inherited int
@@ -249,12 +250,14 @@ func (a *Agent) Run(ctx context.Context) error {
 	} else if a.kube != nil {
 		a.remember()
 	}
+	a.manifests.load(&a.config)
 	wait, err := a.watch(ctx)
 	if err == nil {
 		err = a.begin(ctx)
 	}
 	if err == nil {
 		a.owner.Announce()
+		a.manifests.own() // before countStart, which tells the next agent that it can trust the stored manifests
 		a.countStart()
 		a.watchWorkers()
 		a.reportHealth()

@@ -10,6 +10,7 @@ import (
 	"picot.dev/picot/agent/lifecycle/cleanup"
 	"picot.dev/picot/agent/lifecycle/upgrade"
 	"picot.dev/picot/agent/node/keys"
+	"picot.dev/picot/k8s/manifests"
 	"picot.dev/picot/k8s/podcheck"
 )
 
@@ -45,6 +46,7 @@ func Cleanup(c Config, dryRun bool, report func(string)) error {
 		BPFFS: c.BPFFS, PinDir: c.pinDir(), RunDir: c.RunDir, StateDir: c.StateDir, Owner: c.Owner,
 		ControlSocket: c.ControlPath(), TakeoverSocket: c.ownership().SocketPath(),
 		PrivateKey: keys.Path(c.StateDir, c.NodeName), PodHistory: podcheck.HistoryPath(c.StateDir, c.NodeName),
+		Manifests: manifests.StorePath(c.StateDir, c.NodeName),
 	}
 	return cleanup.Run(left, dryRun, report)
 }

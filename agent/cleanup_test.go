@@ -16,6 +16,7 @@ import (
 	"picot.dev/picot/internal/testkit"
 	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/k8s/cni/records"
+	"picot.dev/picot/k8s/manifests"
 	"picot.dev/picot/k8s/nodelabels"
 	"picot.dev/picot/k8s/podcheck"
 	"picot.dev/picot/learning/learner"
@@ -34,6 +35,7 @@ func TestCleanupRemovesOnlyOwnFiles(t *testing.T) {
 		c.ControlPath(), c.ownership().SocketPath(), checkpoint.Path(c.RunDir), filepath.Join(c.RunDir, ".checkpoint-1"),
 		nexthop.QueuePath(c.RunDir), learner.ClaimsPath(c.RunDir), restarts.Path(c.RunDir),
 		nodelabels.Path(c.RunDir), keys.Path(c.StateDir, "n1"), podcheck.HistoryPath(c.StateDir, "n1"),
+		manifests.StorePath(c.StateDir, "n1"), filepath.Join(c.StateDir, ".n1-manifests-1"),
 		filepath.Join(c.RunDir, ".node-labels-json-1"), filepath.Join(c.StateDir, ".n1-key-1"),
 		filepath.Join(ports.OriginalsIn(c.RunDir).Dir, ".v1-1"),
 		filepath.Join(control.GatewayDir(c.RunDir), "state"), filepath.Join(cniapi.LeaseDir(c.RunDir), "red"), filepath.Join(records.Dir(c.RunDir), "pod"),

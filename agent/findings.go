@@ -57,7 +57,7 @@ func (a *Agent) reportHealth() {
 // loopFindings returns the findings about the state that the event loop owns. Only the loop may call it.
 func (a *Agent) loopFindings() finding.List {
 	self := finding.Node(a.config.NodeName)
-	all := slices.Concat(a.sourceFindings, a.starting(self), a.held.findings(self), a.pinFindings, a.checkpoint.Findings())
+	all := slices.Concat(a.sourceFindings, a.starting(self), a.held.findings(self), a.pinFindings, a.checkpoint.Findings(), a.manifests.findings())
 	if a.applies == 0 {
 		return all
 	}

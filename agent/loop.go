@@ -108,6 +108,9 @@ func (a *Agent) loop(ctx context.Context) error {
 		if !now.Before(refresh) {
 			refresh = now.Add(retry.Jitter(a.config.Refresh, 0.25))
 			a.node.Refresh()
+			if a.manifests.retry() {
+				a.reportHealth()
+			}
 		}
 		probing := !now.Before(probe)
 		if probing {
@@ -156,6 +159,10 @@ func (a *Agent) sleep(now time.Time, result manager.Result, refresh, probe time.
 }
 
 func (a *Agent) onDesired(u update) {
+	if u.handled != nil {
+		defer close(u.handled)
+	}
+	a.manifests.latest = u.accepted
 	if !a.desiredSynced || !slices.Equal(a.sourceFindings, u.findings) {
 		a.sourceFindings = u.findings
 		defer a.reportHealth()
@@ -187,9 +194,14 @@ func (a *Agent) onDesired(u update) {
 	a.node.OnSource(u.positions, u.rejected)
 }
 
-// take passes a change of the desired state to the checkpoint and the managers. It first removes any
-// locator that covers an address which this node needs.
-func (a *Agent) take(d model.Delta) { a.takeAdmitted(a.node.Admit(d)) }
+// take passes a change of the desired state to the stored manifests, the checkpoint and the managers. It first
+// removes any locator that covers an address which this node needs.
+func (a *Agent) take(d model.Delta) {
+	if a.held.until.IsZero() && a.manifests.accept() {
+		a.reportHealth()
+	}
+	a.takeAdmitted(a.node.Admit(d))
+}
 
 func (a *Agent) takeAdmitted(d model.Delta) {
 	a.checkpoint.Note(d, a.node.State())

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -37,6 +36,11 @@ type update struct {
 	hosted    map[string]bool // the set of networks whose bindings have been listed from the API server
 	// truncated names the manifest files that lost objects and may still be in the middle of being written.
 	truncated []string
+	// accepted is the content of the manifests that takes effect with this update. It is nil if the objects come from
+	// the API server.
+	accepted *manifests.Accepted
+	// handled, unless nil, is closed once the event loop has applied or delayed the update.
+	handled chan struct{}
 	// explicitDeletes is the number of endpoints that this update removes because their own API object is
 	// being deleted or is invalid. Such removals never count as accidental.
 	explicitDeletes int
@@ -107,25 +111,7 @@ func (a *Agent) follow(ctx context.Context) error {
 		a.kube.run(ctx, func(u update) { send(ctx, a.desired, u) })
 		return nil
 	}
-	last, listed := model.NewState(), false
-	return manifests.Watch(ctx, a.config.Manifests, func(s manifests.State, errs []manifests.Error) {
-		// Report the objects as completely listed only once the manifest directory itself could be read,
-		// and no policy is missing.
-		u := update{delta: model.Diff(last, s.State), positions: s.Positions, truncated: s.Cut}
-		u.synced = true
-		u.rejected = len(errs) > 0
-		for _, e := range errs {
-			f := e.Finding()
-			if !listed && (e.File == a.config.Manifests || slices.Contains(s.HiddenPolicies, e.File)) {
-				u.synced = false
-				f.Severity = finding.Unready
-			}
-			u.findings = append(u.findings, f)
-		}
-		listed = u.synced
-		last = s.State
-		send(ctx, a.desired, u)
-	})
+	return a.followManifests(ctx)
 }
 
 // restore loads the checkpoint, if there is one, so that the agent forwards frames before the API server

@@ -57,6 +57,7 @@ func NewConfig(ctx context.Context, a agent.Config, workloads []string, given fu
 	c.UDPPort = a.UDPPort
 	if a.StateDir != "" {
 		c.keyFile = keys.Path(a.StateDir, a.NodeName)
+		c.stored = new(a).StoredManifests
 	}
 	// Do not look for leftovers in the agent's state directory, because its files are meant to outlive the
 	// agent.

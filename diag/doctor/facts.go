@@ -11,6 +11,7 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
+	"picot.dev/picot/k8s/manifests"
 	"picot.dev/picot/xsk/xdp"
 )
 
@@ -50,6 +51,8 @@ type Config struct {
 	askedUDP bool   // the user has set --transport udp, which is also the default
 	keyFile  string // the file with the node's private key, or "" if it is unknown
 	tryCPUs  bool   // true if CPUs are not those of a running agent, so that doctor must try them itself
+	// stored, unless nil, returns the content of the manifests that a starting agent would fall back on.
+	stored func() (*manifests.Accepted, error)
 	// leftovers reports each item that "picot cleanup" would remove. It returns [ErrElsewhere] if an agent runs.
 	leftovers func(report func(string)) error
 }

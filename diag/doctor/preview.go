@@ -38,15 +38,21 @@ import (
 type desired struct {
 	model.State
 	findings finding.List // about rejected objects, or about the failure to read any
+	// incomplete is true if a refused file may hold further objects.
+	incomplete bool
 }
 
-// readManifests reads the objects in a directory. It returns none if dir is empty.
-func readManifests(dir string) desired {
-	if dir == "" {
+// readManifests reads the objects as a starting agent would. It returns none if the agent has no manifests.
+func readManifests(c *Config) desired {
+	if c.Manifests == "" {
 		return desired{}
 	}
-	state, errs := manifests.Load(dir)
-	d := desired{State: state.State}
+	var before *manifests.Accepted
+	if c.stored != nil {
+		before, _ = c.stored() // an agent also starts without a copy that it cannot read
+	}
+	state, errs := manifests.LoadAfter(c.Manifests, before)
+	d := desired{State: state.State, incomplete: state.Accepted == nil}
 	for _, e := range errs {
 		d.findings = append(d.findings, e.Finding())
 	}
@@ -65,7 +71,7 @@ type previewer struct {
 // preview sets f.Reported to the findings that an agent would report when it starts, and adds the devices that the
 // settings and the objects name.
 func (f *Facts) preview(c *Config) {
-	p := previewer{Facts: f, config: c, objects: readManifests(c.Manifests)}
+	p := previewer{Facts: f, config: c, objects: readManifests(c)}
 	p.tryWhole = sync.OnceValue(func() error { return device.Netlink{}.TryWhole(xdp.NewCache()) })
 	f.Reported = slices.Concat(p.objects.findings, c.PlacementFindings)
 	f.PreviewErr = p.readLinks()
@@ -104,7 +110,8 @@ func (p *previewer) checkNodes() error {
 	_, exists := nodes[c.Node]
 	missing := underlay.OwnNodeMissing(c.Node, false)
 	needed := len(c.Uplinks) > 0 || len(nodes) > 0 || p.Native
-	if c.Manifests != "" && !exists && needed && len(p.Reported.About(missing.Object)) == 0 {
+	allRead := c.Manifests != "" && !p.objects.incomplete
+	if allRead && !exists && needed && len(p.Reported.About(missing.Object)) == 0 {
 		p.report(missing)
 	}
 	k, err := routes.Open(nil)

@@ -25,7 +25,7 @@ const dirInterval = time.Second
 // WatchDir reads the Nodes and UplinkStates in the YAML and JSON files of dir until ctx ends, and calls
 // report after each read. It skips objects of other kinds, so the agent's manifests may be in the same
 // directory. While a file has an error, the objects that were read from it earlier are kept. The first
-// synced Update waits until each file that may hold such objects has been read.
+// synced Update waits until each file has been parsed, because any file may hold such objects.
 func WatchDir(ctx context.Context, dir string, report func(Update)) {
 	r := dirReader{dir: dir}
 	for {
@@ -113,11 +113,10 @@ func parseManifest(path string, file yamlfile.File, previous manifest) manifest 
 		switch {
 		case o.Err != nil && o.Err.TooLarge:
 			previous.problems = []string{fmt.Sprintf("%s: %v", path, o.Err)}
-			previous.known = previous.known || (file.Text != nil && !mayBeNode(yamlfile.Unparsed(file.Text)))
 			return previous
 		case o.Err != nil:
 			report("%s: %v", path, o.Err)
-			m.known = m.known && !mayHoldNodes(&o)
+			m.known = false
 		default:
 			if err := m.add(&o); err != nil {
 				report("%s:%d: %s %s: %v", path, o.Outline.Line, o.Kind, o.Name, err)
@@ -130,25 +129,6 @@ func parseManifest(path string, file yamlfile.File, previous manifest) manifest 
 		addMissing(m.uplinks, previous.uplinks)
 	}
 	return m
-}
-
-// mayHoldNodes reports whether a refused object may be or contain a Node or UplinkState.
-func mayHoldNodes(o *yamlfile.Object) bool {
-	for c := range o.Nested() {
-		if mayBeNode(c) {
-			return true
-		}
-	}
-	return mayBeNode(o.Own())
-}
-
-func mayBeNode(c yamlfile.Candidate) bool {
-	for key, value := range c {
-		if strings.EqualFold(key, "kind") && yamlfile.IsKind(value, "Node", "UplinkState") {
-			return true
-		}
-	}
-	return false
 }
 
 func addMissing[T any](to, from map[string]T) {
@@ -174,7 +154,7 @@ func (m *manifest) add(o *yamlfile.Object) error {
 	}
 	kind := strings.TrimSuffix(strings.ToLower(o.Kind), "list")
 	if kind == "" || kind == "node" || kind == "uplinkstate" {
-		m.known = m.known && kind == "" && !mayHoldNodes(o)
+		m.known = false
 		return fmt.Errorf("kind: %q is not supported: write Node, UplinkState, or a List with items", o.Kind)
 	}
 	return nil

@@ -27,7 +27,7 @@ func TestFindingEndsWhenAFileIsReadableAgain(t *testing.T) {
 	}
 }
 
-func TestStartWaitsOnlyForAFileThatMayHoldNodes(t *testing.T) {
+func TestStartWaitsOnlyForAFileThatCannotBeParsed(t *testing.T) {
 	nested := strings.Repeat("[", 200) + strings.Repeat("]", 200)
 	for _, c := range []struct {
 		name, text string
@@ -40,14 +40,9 @@ func TestStartWaitsOnlyForAFileThatMayHoldNodes(t *testing.T) {
 		{name: "UTF-16 without a mark", text: strings.Join(strings.Split(foreign, ""), "\x00") + "\x00", waits: true},
 		{name: "Nodes after a limit", text: nested + "\n---\n" + foreign, waits: true},
 		{name: "too large to read", size: 65 << 20, waits: true},
-		{name: "one invalid Node", text: strings.Replace(foreign, "172.18.0.3}", "172.18.0}", 1)},
-		{name: "a broken Network", text: foreign + "---\n{kind: Network"},
+		{name: "a broken Network", text: foreign + "---\n{kind: Network", waits: true},
 		{name: "a Node in a list", text: "- {apiVersion: v1, kind: Node, metadata: {name: a}}", waits: true},
-		{name: "a comment", text: "# kind: Node\n{kind: Network"},
-		{name: "a kustomization", text: "patches: [{target: {kind: Node}}]"},
-		{name: "package.json", text: `{"engines": {"node": "22"}}`},
-		{name: "a template", text: "a: {{ b"},
-		{name: "deep nesting", text: nested},
+		{name: "one invalid Node", text: strings.Replace(foreign, "172.18.0.3}", "172.18.0}", 1)},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := &dirReader{dir: t.TempDir()}

@@ -23,6 +23,9 @@ const (
 	// ManifestUnreadable means that the agent cannot read a manifest file or their directory. Objects that it read
 	// before stay in effect.
 	ManifestUnreadable Code = "ManifestUnreadable"
+	// ManifestsNotStored means that the agent cannot store the accepted content of its manifests in --state-dir. If
+	// a file is refused at its next start, it forwards nothing until you correct that file.
+	ManifestsNotStored Code = "ManifestsNotStored"
 	// APIUnreachable means that the agent's lists or watches of the API server fail. It forwards with the last
 	// known state, and becomes unready after two minutes. It also means that a live migration has rested on the target
 	// node's notices for 30 s, because that node or this one does not reach the API server.

@@ -7,5 +7,5 @@
 // an error. It also finds the line of each field, and checks each document against the limits before converting it.
 //
 // [Documents] reads a configuration file, [Objects] reads Kubernetes objects and Lists, and a [Dir] reads a directory of
-// them. A [Candidate] tells what a refused object may have been meant to be.
+// them.
 package yamlfile

@@ -83,7 +83,7 @@ func documents(file []byte, advice *remedies) iter.Seq[Document] {
 			line += lines(text[start:end])
 			if count > 1 && separated {
 				yield(Document{Text: text[end:], Err: &Error{Line: line - 1, Cause: "--- follows a sequence of JSON objects",
-					Remedy: "put --- between all objects, or between none", SkipsObjects: true}})
+					Remedy: "put --- between all objects, or between none"}})
 				return
 			}
 			start = end
@@ -193,13 +193,17 @@ func (b *outliner) parse(text []byte) (Outline, *Error) {
 	if err := b.fromYAML(&o, root.Content[0], 0); err != nil {
 		return Outline{}, err
 	}
-	if !errors.Is(parser.Decode(&more), io.EOF) {
-		return o, b.unseparated()
+	switch top := root.Content[0]; {
+	case errors.Is(parser.Decode(&more), io.EOF):
+		return o, nil
+	case top.Column > 1 && top.Kind == yaml.MappingNode && top.Style&yaml.FlowStyle == 0:
+		// The document ends at the first line that is indented less, and kubectl drops the rest.
+		return o, &Error{Line: o.Line, Cause: "the first field is indented more than a later one", Remedy: "remove the indentation of this line"}
 	}
-	return o, nil
+	return o, b.unseparated()
 }
 
 func (b *outliner) unseparated() *Error {
 	return &Error{Line: b.first, Cause: "more than one document without a separator",
-		Remedy: b.advice.unseparated, SkipsObjects: true}
+		Remedy: b.advice.unseparated}
 }

@@ -55,8 +55,7 @@ func forSettings() *remedies {
 type Error struct {
 	Line int // the line in the file, from 1; 0 if the error concerns the whole file
 	model.Fault
-	TooLarge     bool // true if a limit is exceeded; the rest of the file is then not read
-	SkipsObjects bool // true if the refused text may hold several valid objects
+	TooLarge bool // true if a limit is exceeded; the rest of the file is then not read
 }
 
 // Error returns "line N: cause: remedy".

@@ -90,7 +90,6 @@ func identify(d Document, list Object) (o Object, items []json.RawMessage) {
 		o.lacks("apiVersion")
 	case isList && (o.otherCase("items") != "" || (o.Kind == "List" && head.Items == nil)):
 		o.lacks("items")
-		o.Err.SkipsObjects = true
 	case isList && head.Items != nil:
 		if json.Unmarshal(head.Items, &items) != nil {
 			o.refuse("items", "items: not a list", "begin each item with a dash")

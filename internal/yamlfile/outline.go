@@ -22,8 +22,11 @@ type Outline struct {
 }
 
 // Part returns the field or item with the given key, or nil. Of a field that a merge key overrides, it returns the one
-// that is in effect.
+// that is in effect. A nil outline has no parts.
 func (o *Outline) Part(key string) *Outline {
+	if o == nil {
+		return nil
+	}
 	// Each item of a long list may have an error, so do not search for it.
 	if i, err := strconv.ParseUint(key, 10, 31); err == nil && int(i) < len(o.Parts) && o.Parts[i].Key == key {
 		return &o.Parts[i]

@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strconv"
 
 	kubeyaml "k8s.io/apimachinery/pkg/util/yaml"
@@ -24,6 +25,10 @@ const (
 	parserTooDeep       = "exceeded max depth of 10000"
 	parserAliasing      = "document contains excessive aliasing"
 	parserUnknownEscape = "found unknown escape character"
+	parserNoKey         = "did not find expected key"
+	parserNoDash        = "did not find expected '-' indicator"
+	parserOpenList      = "did not find expected ',' or ']'"
+	parserOpenMapping   = "did not find expected ',' or '}'"
 )
 
 // unprintable matches the characters that YAML forbids.
@@ -34,6 +39,9 @@ var unprintable = regexp.MustCompile(`[^\t\n\r -~\x{85}\x{a0}-\x{fffd}\x{10000}-
 func (b *outliner) explain(err error, yamlErr *Error, text []byte) *Error {
 	if errors.Is(err, io.EOF) {
 		return b.unseparated()
+	}
+	if yamlErr != nil && (yamlErr.Cause == parserOpenList || yamlErr.Cause == parserOpenMapping) && !beginsAsJSON(text) {
+		return yamlErr // it has the line of the opening bracket, and the decoder's error that of some later token
 	}
 	if errors.As(err, new(kubeyaml.YAMLSyntaxError)) {
 		return b.syntaxError(err, text)
@@ -55,6 +63,10 @@ func beginsAsJSON(text []byte) bool {
 func parserError(err error) (line int, reason string) {
 	m := yamlMessage.FindStringSubmatch(err.Error())
 	line, _ = strconv.Atoi(m[1])
+	// For these errors, the parsers count lines from 0.
+	if line > 0 && slices.Contains([]string{parserNoKey, parserNoDash, parserOpenList, parserOpenMapping}, m[2]) {
+		line++
+	}
 	return line, m[2]
 }
 

@@ -11,6 +11,25 @@ import (
 	kubeyaml "k8s.io/apimachinery/pkg/util/yaml"
 )
 
+func TestASyntaxErrorNamesTheLineOfItsMistake(t *testing.T) {
+	for text, want := range map[string]int{
+		"# comment\n a: 1\nb: 2\n":                2,
+		"a:\n  b: 1\n c: 2\nd: 3\n":               3,
+		"a:\n  b:\n    - 1\n    c: 2\nd: 3\n":     4,
+		"a: 1\nb: [{c: 1]\nd: 3\n":                2,
+		"a: 1\nb: [1, 2\n# comment\n\nd: {}\n":    2,
+		"a: 1\n---\na: 1\nb: {c: 1\nd: 3\ne: 4\n": 4,
+	} {
+		var got *Error
+		for d := range Documents([]byte(text)) {
+			got = d.Err
+		}
+		if got == nil || got.Line != want {
+			t.Errorf("%q: got the error %v, want one in line %d", text, got, want)
+		}
+	}
+}
+
 func TestTheParsersStillWordTheirErrorsAsExpected(t *testing.T) {
 	outline := func(text string) error { return yaml.Unmarshal([]byte(text), new(yaml.Node)) }
 	convert := func(text string) error {

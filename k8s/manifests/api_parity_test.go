@@ -152,7 +152,9 @@ func inManifests(t *testing.T, dir string, c conflict) (manifests.State, []manif
 	ctx := testkit.Context(t)
 	go func() {
 		defer close(results)
-		_ = manifests.Watch(ctx, dir, func(s manifests.State, errs []manifests.Error) {
+		var accepted *manifests.Accepted
+		_ = manifests.Watch(ctx, dir, func() *manifests.Accepted { return accepted }, func(s manifests.State, errs []manifests.Error) {
+			accepted = s.Accepted
 			select {
 			case results <- result{s, errs}:
 			case <-ctx.Done():

@@ -6,18 +6,18 @@
 // Package yamlfile reads the directory as kubectl apply -f DIR does. The default namespace is "default". The kinds
 // Node and UplinkState, which "picot-gateway" reads, are skipped.
 //
-// Decoding is strict. Each error has a file, line, object, field, reason and remedy, and affects
-// no other object:
+// Decoding is strict. Each error has a file, line, object, field, reason and remedy:
 //
 //   - An invalid object keeps its last valid state, as if an API server had refused the update.
 //   - A policy has no last valid state. If it is invalid, it isolates its pods and allows nothing.
-//   - While a document cannot be parsed, no object of its file is deleted. A policy that is missing from
-//     the other documents keeps isolating its pods, and allows nothing.
-//   - While a refused file may hold a policy, no policy is lifted and no endpoint is added.
+//   - A file is refused if it cannot be read or parsed, or if the kind or name of one of its objects is unclear. It
+//     keeps its last accepted content, or is left out if it is new.
+//   - While a file is refused, no policy is lifted and no endpoint is added, because the file may hold a policy.
 //   - If two objects have the same name, the first stays in effect. k8s/resolve decides conflicts
 //     over IDs, locators, MACs, addresses and devices.
-//   - If the directory is missing or a file is unreadable, the objects stay. Deleting a file
-//     deletes its objects.
+//   - If the directory is missing, the objects stay. Deleting a file deletes its objects.
+//
+// These rules depend on earlier reads only through [Accepted], which a [Store] keeps for the next process.
 //
 // [Load] reads the directory once. [Watch] follows it with inotify, and also polls for changes
 // that inotify misses, such as those on network file systems or behind symbolic links. Callers

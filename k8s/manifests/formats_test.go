@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -62,7 +63,7 @@ func TestPoliciesAreReadAsKubectlReadsThem(t *testing.T) {
 	}
 }
 
-// A starting agent waits for a refused file, and a running agent keeps isolating the pods of the file's policy.
+// An agent without stored content waits for a refused file. Any other keeps the file's policy.
 func TestARefusedFileOpensNoPod(t *testing.T) {
 	a, b := jsonPolicy("db"), jsonPolicy("web")
 	const list = "apiVersion: v1\nkind: List\n"
@@ -100,16 +101,17 @@ func TestARefusedFileOpensNoPod(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
 			write(t, dir, "lab.yaml", lab, "p.yaml", dbPolicy)
-			running := newReader(dir)
-			running.read()
+			r := running(dir)
+			good, _ := r.read()
 			write(t, dir, "p.yaml", c.text)
 			s, errs := Load(dir)
 			wantErrors(t, dir, errs, c.want)
-			if len(s.HiddenPolicies) != 1 {
+			if len(s.Refused) != 1 || s.Accepted != nil {
 				t.Error("a starting agent would forward without the file")
 			}
-			s, _ = running.read()
-			wantClosed(t, s)
+			if s, _ = readBoth(t, r); !reflect.DeepEqual(s.State, good.State) {
+				t.Errorf("the state changed: %+v", model.Diff(good.State, s.State))
+			}
 		})
 	}
 }
@@ -126,7 +128,7 @@ func TestAnInvalidPolicyInAListDoesNotCoverAHiddenOne(t *testing.T) {
 	invalid := strings.Replace(jsonPolicy("db"), "5432", "0", 1)
 	nameless := strings.Replace(jsonPolicy("web"), "metadata", "Metadata", 1)
 	write(t, dir, "p.yaml", "{apiVersion: v1, kind: List, items: ["+invalid+","+nameless+"]}")
-	if s, errs := Load(dir); len(s.HiddenPolicies) != 1 {
+	if s, errs := Load(dir); len(s.Refused) != 1 {
 		t.Errorf("a starting agent would forward without the second policy; errors: %v", errs)
 	}
 }
@@ -136,13 +138,13 @@ func TestNothingOpensWhileANewFileIsRefused(t *testing.T) {
 	const endpoint = "{apiVersion: picot.dev/v1alpha1, kind: NetworkEndpoint, metadata: {name: b}, spec: {network: red, nodeName: node1, mac: '02:00:00:00:00:0b'}}"
 	dir := t.TempDir()
 	write(t, dir, "lab.yaml", lab, "p.yaml", dbPolicy)
-	r := newReader(dir)
+	r := running(dir)
 	r.read()
 	testkit.Must(t, os.Remove(filepath.Join(dir, "p.yaml")))
 	write(t, dir, "all.yaml", dbPolicy, "b.yaml", endpoint)
 	testkit.Must(t, os.Truncate(filepath.Join(dir, "all.yaml"), 65<<20))
 	for range 2 {
-		s, errs := r.read()
+		s, errs := readBoth(t, r)
 		wantErrors(t, dir, errs, "all.yaml limit of 64 MiB", "b.yaml:1 the new endpoint waits")
 		wantClosed(t, s)
 		if len(s.Endpoints) != 1 {
@@ -159,7 +161,7 @@ func TestErrorsOfAFileAreLimited(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir, "a.yaml", strings.Repeat("a\n---\n", 150)+"kind: MultiNetworkPolicy")
 	s, errs := Load(dir)
-	if len(errs) != 100 || !strings.Contains(fmt.Sprint(errs), "51 more errors") || len(s.HiddenPolicies) != 1 {
-		t.Errorf("got %d errors and the hidden policies %v, want 100 errors that mention the others, and the file", len(errs), s.HiddenPolicies)
+	if len(errs) != 100 || !strings.Contains(fmt.Sprint(errs), "51 more errors") || len(s.Refused) != 1 {
+		t.Errorf("got %d errors and the hidden policies %v, want 100 errors that mention the others, and the file", len(errs), s.Refused)
 	}
 }

@@ -5,6 +5,7 @@ package manifests
 import (
 	"bytes"
 	"math/rand/v2"
+	"path/filepath"
 	"reflect"
 	"testing"
 
@@ -74,19 +75,37 @@ func checkDecode(t *testing.T, text []byte) {
 	if !reflect.DeepEqual(c.errors, again.errors) || len(c.objects) != len(again.objects) {
 		t.Fatal("decoding the same text twice gave different results")
 	}
+	if c.refused && (len(c.objects) > 0 || c.reason >= len(c.errors)) {
+		t.Fatalf("a refused file has objects, or no reason: %+v", c)
+	}
 	objects := map[model.Ref]*object{}
-	for i := range c.objects {
-		o := &c.objects[i]
+	for _, o := range c.objects {
 		if objects[o.ref] != nil {
 			t.Fatalf("%v was decoded twice", o.ref)
 		}
 		objects[o.ref] = o
 		o.outline.LineOf("spec.prefixes[0]")
 	}
-	_, problems := newReader("").resolve(objects)
+	_, problems := running("").resolve(c.objects, nil)
 	for _, p := range problems {
 		if objects[p.Object] == nil {
 			t.Fatalf("a problem names an object that does not exist: %v", p.Error())
 		}
 	}
+}
+
+// FuzzStore checks that no stored content makes a reader panic, even if its checksum is right.
+func FuzzStore(f *testing.F) {
+	store := Store{Dir: "/etc/picot"}
+	_, body, _ := bytes.Cut(everyStoredField(f), []byte("\n"))
+	f.Add(body)
+	f.Add([]byte(`{"dir":"/etc/picot","files":[{"objects":[0]}],"admitted":[-1]}`))
+	f.Add([]byte(`{"dir":"/etc/picot","objects":[{"ref":{"kind":"MultiNetworkPolicy"}}],"holders":[0]}`))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		a, err := store.decode(append([]byte(digestOf(body)+"\n"), body...))
+		if a != nil && err != nil {
+			t.Fatalf("got content together with the error %v", err)
+		}
+		LoadAfter(filepath.Join(t.TempDir(), "missing"), a)
+	})
 }

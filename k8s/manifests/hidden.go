@@ -6,13 +6,12 @@ import (
 	"maps"
 	"reflect"
 	"slices"
-	"strings"
 
 	"picot.dev/picot/internal/model"
 )
 
-// keepClosed changes objects so that no pod opens while the given file may hide a policy. That policy may be meant to
-// take over a pod from another, so whatever decides which policies select a pod stays as it was before:
+// keepClosed changes objects so that no pod opens while the given file is refused. It may hide a policy that is meant
+// to take over a pod from another, so whatever decides which policies select a pod stays as it was before:
 //   - A policy or Namespace that has vanished stays.
 //   - A policy that now selects differently also keeps isolating the pods that it selected before.
 //   - A new endpoint waits, as does a change of labels or of an endpoint's network. Each has an error.
@@ -32,21 +31,27 @@ func keepClosed(objects, before map[model.Ref]*object, file string) (errs []Erro
 		switch o := objects[ref]; {
 		case o == nil:
 			if old.policy != nil || old.namespace != nil {
-				objects[ref] = new(old.withoutRules())
+				objects[ref] = old.withoutRules()
 			}
 		case sameSelection(o, old):
 		case o.policy != nil:
-			if earlier := old.earlierPolicy(); before[earlier.ref] == nil {
+			earlier := old.earlierPolicy()
+			for before[earlier.ref] != nil && !sameSelection(before[earlier.ref], old) {
+				earlier = earlier.earlierPolicy()
+			}
+			if before[earlier.ref] == nil {
 				objects[earlier.ref] = earlier
 			}
 		default:
 			held := *o
-			held.endpoint, held.namespace = old.endpoint, old.namespace
+			held.endpoint = old.endpoint
+			held.namespace = old.namespace
+			held.json = old.json
 			objects[ref] = &held
 			waits(o, "the change")
 		}
 	}
-	slices.SortFunc(errs, func(a, b Error) int { return strings.Compare(a.Object.String(), b.Object.String()) })
+	slices.SortFunc(errs, func(a, b Error) int { return compareRefs(a.Object, b.Object) })
 	return errs
 }
 
@@ -70,5 +75,5 @@ func (o *object) earlierPolicy() *object {
 	c := o.withoutRules()
 	c.ref.Name += "(earlier)"
 	c.policy.Name = c.ref.Name
-	return &c
+	return c
 }

@@ -18,9 +18,9 @@ const teamA = "{apiVersion: v1, kind: Namespace, metadata: {name: default, label
 // directory then also contains the refused file stray.json.
 func besideARefusedFile(t *testing.T, text string) (*reader, State) {
 	t.Helper()
-	r := newReader(t.TempDir())
+	r := running(t.TempDir())
 	write(t, r.dir, "lab.yaml", text)
-	s, errs := r.read()
+	s, errs := readBoth(t, r)
 	wantErrors(t, r.dir, errs)
 	write(t, r.dir, "stray.json", strings.Repeat("[", 200)+strings.Repeat("]", 200))
 	return r, s
@@ -30,7 +30,7 @@ func TestARewrittenFileKeepsItsEndpointsBesideARefusedFile(t *testing.T) {
 	r, _ := besideARefusedFile(t, lab)
 	for _, text := range []string{"", lab, "", "", lab} {
 		write(t, r.dir, "lab.yaml", text)
-		s, errs := r.read()
+		s, errs := readBoth(t, r)
 		wantErrors(t, r.dir, errs, "stray.json:1 limit")
 		if want := strings.Count(text, "NetworkEndpoint"); len(s.Endpoints) != want {
 			t.Fatalf("got %d endpoints, want %d", len(s.Endpoints), want)
@@ -46,13 +46,13 @@ func TestLabelsStayWhileAFileIsRefused(t *testing.T) {
 			edited := strings.Replace(text, from, to, 1)
 			for _, text := range []string{edited, "", edited} {
 				write(t, r.dir, "lab.yaml", text)
-				s, errs := r.read()
+				s, errs := readBoth(t, r)
 				if text != "" && (!reflect.DeepEqual(s.Endpoints, before.Endpoints) || !reflect.DeepEqual(s.Namespaces, before.Namespaces) || len(errs) != 2) {
 					t.Fatalf("got %+v and %v with the errors %v; want no change, and an error that says so", s.Endpoints, s.Namespaces, errs)
 				}
 			}
 			testkit.Must(t, os.Remove(filepath.Join(r.dir, "stray.json")))
-			if s, errs := r.read(); len(errs) > 0 || reflect.DeepEqual(s.State, before.State) {
+			if s, errs := readBoth(t, r); len(errs) > 0 || reflect.DeepEqual(s.State, before.State) {
 				t.Errorf("the change does not apply after the file was removed; errors: %v", errs)
 			}
 		})
@@ -65,7 +65,7 @@ func TestAPolicyReleasesNoPodWhileAFileIsRefused(t *testing.T) {
 	read := func(text string, wantPolicies, wantRules int) {
 		t.Helper()
 		write(t, r.dir, "lab.yaml", text)
-		s, _ := r.read()
+		s, _ := readBoth(t, r)
 		rules := 0
 		for _, p := range s.Policies {
 			rules += len(p.Ingress.Rules)
@@ -77,7 +77,12 @@ func TestAPolicyReleasesNoPodWhileAFileIsRefused(t *testing.T) {
 	read(strings.Replace(text, "5432", "80", 1), 1, 1)
 	narrower := text + "  podSelector: {matchLabels: {app: db}}\n"
 	read(narrower, 2, 1)
-	read(narrower, 2, 1)
+	other := strings.Replace(narrower, "app: db", "app: cache", 1)
+	for _, text := range []string{other, narrower, other, narrower} {
+		write(t, r.dir, "lab.yaml", text)
+		readBoth(t, r)
+	}
+	read(narrower, 4, 1) // one for each of the three selectors that it had
 	testkit.Must(t, os.Remove(filepath.Join(r.dir, "stray.json")))
 	read(narrower, 1, 1)
 }
@@ -95,8 +100,8 @@ func TestARepeatedObjectHidesOnlyADifferentPolicy(t *testing.T) {
 		dir := t.TempDir()
 		write(t, dir, "all.yaml", lab+"---\n"+c.first+"---\n"+c.second)
 		s, errs := Load(dir)
-		if len(s.HiddenPolicies) != c.hidden || len(errs) != 1 || !strings.Contains(errs[0].Cause, "already defined") {
-			t.Errorf("%s: got %d files that hide a policy, want %d; errors: %v", c.second, len(s.HiddenPolicies), c.hidden, errs)
+		if len(s.Refused) != c.hidden || len(errs) != 1 || !strings.Contains(errs[0].Cause, "already defined") {
+			t.Errorf("%s: got %d files that hide a policy, want %d; errors: %v", c.second, len(s.Refused), c.hidden, errs)
 		}
 	}
 }

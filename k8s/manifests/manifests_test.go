@@ -145,7 +145,7 @@ func TestAsKubectlTakesThem(t *testing.T) {
 	})
 }
 
-// Each error names its line, its field and the remedy. The reader still accepts the other objects of the file.
+// Each error names its line, its field and the remedy. Unless the file is refused, its other objects are accepted.
 func TestErrorsSayWhere(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
@@ -202,8 +202,8 @@ func TestErrorsSayWhere(t *testing.T) {
 			}
 			s, errs := Load(dir)
 			wantErrors(t, dir, errs, c.want...)
-			if _, ok := s.Networks["other"]; !ok && c.name != "separator" {
-				t.Error("the valid document of the invalid file was not accepted")
+			if _, ok := s.Networks["other"]; ok != (len(s.Refused) == 0) {
+				t.Errorf("the file's valid document is accepted: %t; refused files: %v", ok, s.Refused)
 			}
 			if len(s.Nodes) < 1 {
 				t.Error("the valid file was not accepted")
@@ -217,11 +217,18 @@ func TestErrorsSayWhere(t *testing.T) {
 	}
 }
 
+// running returns the reader of an agent that puts each result into effect at once, and has no stored content.
+func running(dir string) *reader {
+	r := newReader(dir, func() *Accepted { return nil })
+	r.inEffect = func() *Accepted { return r.last }
+	return r
+}
+
 // again writes text to lab.yaml, and returns the result of reading the directory again.
 func again(t *testing.T, r *reader, text string) (State, []Error) {
 	t.Helper()
 	write(t, r.dir, "lab.yaml", text)
-	return r.read()
+	return readBoth(t, r)
 }
 
 func TestBadFileKeepsTheLastGoodState(t *testing.T) {
@@ -243,7 +250,7 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 		{"emptied", "", 0, func(s State) bool { return len(s.Networks)+len(s.Endpoints)+len(s.Nodes) == 0 }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newReader(t.TempDir())
+			r := running(t.TempDir())
 			good, errs := again(t, r, lab)
 			wantErrors(t, r.dir, errs)
 			bad, errs := again(t, r, c.text)
@@ -266,7 +273,7 @@ func TestBadFileKeepsTheLastGoodState(t *testing.T) {
 }
 
 func TestDirectoryGoneKeepsEverything(t *testing.T) {
-	r := newReader(t.TempDir())
+	r := running(t.TempDir())
 	good, _ := again(t, r, lab)
 	if err := os.RemoveAll(r.dir); err != nil {
 		t.Fatal(err)
@@ -278,7 +285,7 @@ func TestDirectoryGoneKeepsEverything(t *testing.T) {
 }
 
 func TestDeletedFileTakesItsObjects(t *testing.T) {
-	r := newReader(t.TempDir())
+	r := running(t.TempDir())
 	again(t, r, lab)
 	if err := os.Remove(filepath.Join(r.dir, "lab.yaml")); err != nil {
 		t.Fatal(err)
@@ -291,7 +298,7 @@ func TestDeletedFileTakesItsObjects(t *testing.T) {
 // If a new file defines an object that already exists, the existing definition stays in effect, even if the new file's
 // name sorts first.
 func TestHolderOfAnObjectStays(t *testing.T) {
-	r := newReader(t.TempDir())
+	r := running(t.TempDir())
 	again(t, r, lab)
 	write(t, r.dir, "a.yaml", strings.Replace(lab, "id: 100", "id: 101", 1))
 	s, errs := r.read()

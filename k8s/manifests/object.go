@@ -23,6 +23,7 @@ type object struct {
 	pos     Position
 	index   int // the position of this object among the objects of its manifest file
 	outline yamlfile.Outline
+	json    []byte // the manifest that the value was parsed from
 
 	network   *model.Network
 	srv6Node  *model.Node
@@ -30,6 +31,16 @@ type object struct {
 	binding   *resolve.Explicit
 	policy    *model.Policy
 	namespace *model.Namespace
+}
+
+// withoutRules returns a copy of the object. If it is a policy, the copy isolates its pods and allows nothing.
+func (o *object) withoutRules() *object {
+	c := *o
+	if c.policy != nil {
+		c.policy = new(*c.policy)
+		c.policy.Invalidate()
+	}
+	return &c
 }
 
 // kind describes how to decode one API kind.

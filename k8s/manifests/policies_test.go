@@ -43,21 +43,25 @@ func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
-			r := newReader(dir)
+			r := running(dir)
 			read := func(text, want string) {
 				t.Helper()
 				write(t, dir, "lab.yaml", lab, "policy.yaml", text)
-				s, errs := r.read()
+				s, errs := readBoth(t, r)
 				p := s.Policies[model.PolicyKey{Namespace: "default", Name: "db"}]
 				isolates := p.Ingress.Isolates && slices.Contains(p.Networks, "red")
-				got := fmt.Sprintf("isolates %t, rules %d, hidden %d", isolates, len(p.Ingress.Rules), len(s.HiddenPolicies))
+				got := fmt.Sprintf("isolates %t, rules %d, hidden %d", isolates, len(p.Ingress.Rules), len(s.Refused))
 				if !strings.HasPrefix(got, want) || (len(errs) == 0) != (text == dbPolicy) {
 					t.Errorf("%s, errors %v; want %s", got, errs, want)
 				}
 			}
 			read(c.text, c.want)
 			read(dbPolicy, allows)
-			read(c.text, "isolates true, rules 0")
+			if c.want == hidden {
+				read(c.text, "isolates true, rules 1, hidden 1")
+			} else {
+				read(c.text, closed)
+			}
 			read(dbPolicy, allows)
 		})
 	}
@@ -79,7 +83,7 @@ func TestThe65thEntryOfPolicyForClosesInAManifest(t *testing.T) {
 	}
 	before := strings.Replace(dbPolicy, "policy-for: red", `policy-for: "`+others+`"`, 1)
 	dir := t.TempDir()
-	r := newReader(dir)
+	r := running(dir)
 	write(t, dir, "lab.yaml", lab, "policy.yaml", before)
 	r.read()
 	write(t, dir, "policy.yaml", strings.Replace(before, "n63,", "n63,n64,red", 1))
@@ -103,7 +107,7 @@ func TestAnEndpointWithAnInvalidLabelIsRefused(t *testing.T) {
 }
 
 func TestAnEndpointCannotMoveToAnImpossibleNamespace(t *testing.T) {
-	r := newReader(t.TempDir())
+	r := running(t.TempDir())
 	write(t, r.dir, "lab.yaml", lab, "policy.yaml", dbPolicy)
 	r.read()
 	write(t, r.dir, "lab.yaml", strings.Replace(lab, "namespace: default", "namespace: Default", 1))
@@ -120,8 +124,8 @@ func TestAnUnreadableFileMayHidePolicies(t *testing.T) {
 	if err := os.Symlink("missing", filepath.Join(dir, "db.yaml")); err != nil {
 		t.Fatal(err)
 	}
-	if s, errs := Load(dir); len(s.HiddenPolicies) != 1 || len(errs) != 1 {
-		t.Errorf("files that may hide policies: %v, errors: %v; want one of each", s.HiddenPolicies, errs)
+	if s, errs := Load(dir); len(s.Refused) != 1 || len(errs) != 1 {
+		t.Errorf("files that may hide policies: %v, errors: %v; want one of each", s.Refused, errs)
 	}
 }
 

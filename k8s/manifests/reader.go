@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/yamlfile"
@@ -27,9 +28,12 @@ type State struct {
 	// read, and now lack objects or the end of their text. Files that were deleted or replaced by a rename
 	// are not listed.
 	Cut []string
-	// HiddenPolicies lists the files with a policy that is too broken to tell whom it isolates, and the
-	// files that are too large or could never be read, because any file may hold a policy.
-	HiddenPolicies []string
+	// Refused lists the files that cannot be read or parsed, or the directory if it cannot be listed. Any of them may
+	// hold a policy.
+	Refused []string
+	// Accepted is the content that later reads fall back on. It is nil if a file is refused, and this read had
+	// nothing to fall back on. The state may then lack a policy, and must not take effect.
+	Accepted *Accepted
 }
 
 // At returns the position of an object as "file:line", or "" if the position is unknown.
@@ -43,79 +47,131 @@ func (s *State) At(ref model.Ref) string {
 
 // Load reads the manifests in dir once. It returns the state of all valid objects, and the errors sorted by
 // file and line.
-func Load(dir string) (State, []Error) { return newReader(dir).read() }
+func Load(dir string) (State, []Error) { return LoadAfter(dir, nil) }
 
-// reader reads a directory repeatedly, and remembers the last valid state of each object.
+// LoadAfter is like [Load], but falls back on the content that an earlier read has accepted, which may be nil.
+func LoadAfter(dir string, before *Accepted) (State, []Error) {
+	return newReader(dir, func() *Accepted { return before }).read()
+}
+
+// reader reads a directory repeatedly.
 type reader struct {
-	dir    string
-	source yamlfile.Dir
-	files  map[string]*file // the manifest files, by path
-	last   State            // the desired state that the last read of the directory returned
-
-	// admitted holds the objects of the last read that found no file that may hide a policy, and is nil before the first
-	// such read. Other reads add to it and update it, but remove nothing.
-	admitted map[model.Ref]*object
-
+	dir      string
+	source   yamlfile.Dir
+	files    map[string]*file // the manifest files, by path
+	inEffect func() *Accepted // see [Watch]
+	last     *Accepted        // the result of the last read that had one
 	resolver resolve.Standalone
 }
 
 // file holds the last contents that were read from one manifest file.
 type file struct {
-	read    bool // false until the file has been read or refused
 	text    []byte
+	digest  string // of the text, if it has an error
 	info    fs.FileInfo
 	content content
-	// valid holds the objects of the manifest file that are in effect; see keep.
-	valid []object
+	named   map[model.Ref]bool // the objects of the last text that was not refused, also the invalid ones
 }
 
-func newReader(dir string) *reader {
-	return &reader{dir: dir, files: map[string]*file{}}
+func newReader(dir string, inEffect func() *Accepted) *reader {
+	r := &reader{dir: dir, inEffect: inEffect, last: inEffect()}
+	if r.last != nil {
+		r.resolve(r.last.holders, nil) // the objects that the resolver sees first win its conflicts
+	}
+	return r
+}
+
+// reading is the result of reading the files, before their objects are compared with each other.
+type reading struct {
+	files        map[string]acceptedFile // by path
+	refused, cut []string
+	errs         []Error
 }
 
 // read reads the directory and returns its current state.
 func (r *reader) read() (State, []Error) {
-	var errs []Error
+	before := sync.OnceValue(r.inEffect)
+	var in reading
 	dirErr := r.list()
-	if dirErr != nil {
-		errs = append(errs, ioError(r.dir, dirErr, "create the directory, or give another; objects read before remain in effect"))
+	if dirErr == nil {
+		in = r.readFiles(before)
+	} else {
+		in.errs = []Error{ioError(r.dir, dirErr, "create the directory, or give another; objects read before remain in effect")}
+		in.refused = []string{r.dir}
+		in.files = cmp.Or(before(), &Accepted{}).files
 	}
-	var shorter, hidden []string
-	for _, path := range r.paths() {
-		f := r.files[path]
-		if dirErr == nil {
-			if in, err := r.source.Read(path); err != nil {
-				errs = append(errs, ioError(path, err, "make it readable; objects read before remain in effect"))
-			} else if f.update(path, in) {
-				shorter = append(shorter, path)
-			}
+	objects, errs := r.unique(in.files)
+	admitted := objects
+	if len(in.refused) > 0 {
+		if before() == nil {
+			// The objects are incomplete, so their problems with each other would only mislead.
+			state, _ := r.resolve(inOrder(objects), in.files)
+			state.Refused = in.refused
+			return state, sorted(in.errs)
 		}
-		if !f.read || f.content.hidesPolicy {
-			hidden = append(hidden, path)
-		}
-		errs = append(errs, f.content.errors...)
+		errs = append(errs, keepClosed(objects, before().admitted, in.refused[0])...)
+		admitted = maps.Clone(before().admitted)
+		maps.Copy(admitted, objects)
 	}
-	objects, clashes := r.unique()
-	errs = append(errs, clashes...)
-	switch {
-	case len(hidden) > 0 && r.admitted != nil:
-		errs = append(errs, keepClosed(objects, r.admitted, hidden[0])...)
-		maps.Copy(r.admitted, objects)
-	case len(hidden) == 0 && dirErr == nil:
-		r.admitted = objects
-	}
-	state, problems := r.resolve(objects)
-	state.Cut = shorter
-	state.HiddenPolicies = hidden
-	r.last = state
+	list := inOrder(objects)
+	state, problems := r.resolve(list, in.files)
+	held := holders(list, &state.State, problems, cmp.Or(r.last, &Accepted{}).holders)
+	r.last = &Accepted{files: in.files, admitted: admitted, holders: held}
+	state.Cut = in.cut
+	state.Refused = in.refused
+	state.Accepted = r.last
 	for _, p := range problems {
 		o := objects[p.Object]
 		errs = append(errs, Error{Position{o.pos.File, o.outline.LineOf(p.Field)}, p})
 	}
+	return state, sorted(append(in.errs, errs...))
+}
+
+func sorted(errs []Error) []Error {
 	slices.SortStableFunc(errs, func(a, b Error) int {
 		return cmp.Or(strings.Compare(a.File, b.File), a.Line-b.Line)
 	})
-	return state, errs
+	return errs
+}
+
+// readFiles reads the listed files. It calls before only if one of them has an error.
+func (r *reader) readFiles(before func() *Accepted) reading {
+	in := reading{files: make(map[string]acceptedFile, len(r.files))}
+	for _, path := range slices.Sorted(maps.Keys(r.files)) {
+		f := r.files[path]
+		c := &f.content
+		if read, err := r.source.Read(path); err != nil {
+			c = &content{errors: []Error{ioError(path, err, "make it readable")}, refused: true}
+		} else if f.update(path, read) {
+			in.cut = append(in.cut, path)
+		}
+		errs := slices.Clone(c.errors)
+		var accepted acceptedFile
+		if len(errs) > 0 {
+			accepted = before().earlier(path, f.digest, r.files)
+		}
+		if c.refused {
+			in.refused = append(in.refused, path)
+			errs[c.reason].Remedy += "; until then " + consequence(before(), accepted)
+		} else {
+			accepted = accepted.updated(c)
+		}
+		accepted.digest = f.digest
+		in.files[path] = accepted
+		in.errs = append(in.errs, errs...)
+	}
+	return in
+}
+
+// consequence tells the user what an agent does about a refused file.
+func consequence(before *Accepted, f acceptedFile) string {
+	switch {
+	case before == nil:
+		return "the agent does not start to forward, because the file may hold a policy"
+	case len(f.objects) == 0:
+		return "the whole file is left out"
+	}
+	return "the file's last accepted content stays in effect"
 }
 
 func ioError(path string, err error, remedy string) Error {
@@ -125,7 +181,7 @@ func ioError(path string, err error, remedy string) Error {
 	return Error{Position{File: path}, model.Problem{Cause: err.Error(), Remedy: remedy, Is: err}}
 }
 
-// list updates r.files from the directory listing. If the directory cannot be listed, all files stay.
+// list updates r.files from the directory listing.
 func (r *reader) list() error {
 	paths, err := r.source.List(r.dir)
 	if err != nil {
@@ -139,8 +195,6 @@ func (r *reader) list() error {
 	return nil
 }
 
-func (r *reader) paths() []string { return slices.Sorted(maps.Keys(r.files)) }
-
 // update decodes the file if it has changed. cut is true if the file was rewritten in place and seems incomplete
 // (see [State.Cut]).
 func (f *file) update(path string, in yamlfile.File) (cut bool) {
@@ -149,72 +203,42 @@ func (f *file) update(path string, in yamlfile.File) (cut bool) {
 	if in.Objects == nil {
 		return false
 	}
-	before, whole := f.valid, f.text
-	f.read = true
+	whole := f.text
 	f.text = in.Text
 	f.content = decode(path, in.Objects)
-	f.valid = keep(f.content, before)
-	shortened := len(f.text) < len(whole) && bytes.HasPrefix(whole, f.text)
-	return sameFile && (shortened || lost(before, f.valid))
-}
-
-// lost reports whether any object in the list before is missing from the list after.
-func lost(before, after []object) bool {
-	there := refs(after)
-	return slices.ContainsFunc(before, func(o object) bool { return !there[o.ref] })
-}
-
-func refs(list []object) map[model.Ref]bool {
-	m := make(map[model.Ref]bool, len(list))
-	for i := range list {
-		m[list[i].ref] = true
+	f.digest = ""
+	if len(f.content.errors) > 0 && f.text != nil {
+		f.digest = digestOf(f.text)
 	}
-	return m
-}
-
-// keep returns the objects of a file that are in effect after the file was read again. These are its valid objects and
-// its invalid policies, plus the previous version of each other object that has become invalid. If a YAML document in
-// the file cannot be parsed, objects that seem to be missing are also kept in their previous version. A policy that
-// is kept in this way loses its rules, because the edit may have been meant to remove one.
-func keep(c content, before []object) []object {
-	good := slices.Concat(c.objects, c.closed)
-	there := refs(good)
-	for _, o := range before {
-		lostByMistake := !there[o.ref] && (c.unreadable || c.refused[o.ref])
-		if lostByMistake {
-			good = append(good, o.withoutRules())
-		}
+	if f.content.refused {
+		return false // it changes nothing
 	}
-	return good
-}
-
-// withoutRules returns a copy of the object. If it is a policy, the copy isolates its pods and allows nothing.
-func (o *object) withoutRules() object {
-	c := *o
-	if c.policy != nil {
-		c.policy = new(*c.policy)
-		c.policy.Invalidate()
+	before := f.named
+	f.named = refs(f.content.objects)
+	maps.Copy(f.named, f.content.invalid)
+	cut = len(f.text) < len(whole) && bytes.HasPrefix(whole, f.text)
+	for ref := range before {
+		cut = cut || !f.named[ref]
 	}
-	return c
+	return sameFile && cut
 }
 
 // unique returns the objects of all files, and an error for each duplicate name. If two files define the same
 // object, unique prefers the file that the object came from in the previous read. Otherwise it prefers the
 // file whose name sorts first.
-func (r *reader) unique() (map[model.Ref]*object, []Error) {
+func (r *reader) unique(files map[string]acceptedFile) (map[model.Ref]*object, []Error) {
 	objects := map[model.Ref]*object{}
+	last := cmp.Or(r.last, &Accepted{}).admitted
 	var list []Error
-	for _, path := range r.paths() {
-		f := r.files[path]
-		for i := range f.valid {
-			o := &f.valid[i]
+	for _, path := range slices.Sorted(maps.Keys(files)) {
+		for _, o := range files[path].objects {
 			first := objects[o.ref]
 			if first == nil {
 				objects[o.ref] = o
 				continue
 			}
 			loser := o
-			if r.last.Positions[o.ref].File == o.pos.File {
+			if held := last[o.ref]; held != nil && held.pos.File == path {
 				objects[o.ref], loser = o, first
 			}
 			list = append(list, Error{
@@ -224,11 +248,11 @@ func (r *reader) unique() (map[model.Ref]*object, []Error) {
 	return objects, list
 }
 
-// refused returns the names of the objects of a kind that are invalid and have no earlier valid state.
-func (r *reader) refused(kind string, objects map[model.Ref]*object) (names []string) {
-	for _, f := range r.files {
-		for ref := range f.content.refused {
-			if ref.Kind == kind && objects[ref] == nil {
+// neverValid returns the names of the objects of a kind that are invalid and have no earlier valid state.
+func neverValid(kind string, valid map[model.Ref]Position, files map[string]acceptedFile) (names []string) {
+	for _, f := range files {
+		for ref := range f.invalid {
+			if _, ok := valid[ref]; ref.Kind == kind && !ok {
 				names = append(names, ref.Name)
 			}
 		}
@@ -236,20 +260,26 @@ func (r *reader) refused(kind string, objects map[model.Ref]*object) (names []st
 	return names
 }
 
+// inOrder sorts objects by their files, and by their order within a file.
+func inOrder(objects map[model.Ref]*object) []*object {
+	return slices.SortedFunc(maps.Values(objects), func(a, b *object) int {
+		if order := cmp.Or(strings.Compare(a.pos.File, b.pos.File), a.index-b.index); order != 0 {
+			return order
+		}
+		return compareRefs(a.ref, b.ref)
+	})
+}
+
+func compareRefs(a, b model.Ref) int { return strings.Compare(a.String(), b.String()) }
+
 // resolve checks the objects for conflicts with each other, such as duplicate IDs. It returns the resulting
 // state and the problems. The older object wins a conflict. Among objects that are read for the first time,
-// the first one by file name and line counts as the oldest.
-func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem) {
-	order := slices.Collect(maps.Values(objects))
-	slices.SortFunc(order, func(a, b *object) int {
-		return cmp.Or(strings.Compare(a.pos.File, b.pos.File), a.index-b.index, strings.Compare(a.ref.String(), b.ref.String()))
-	})
-	c := resolve.Candidates{Refused: r.refused(v1alpha1.KindNetwork, objects), Namespaces: map[string]*model.Namespace{}}
-	for _, name := range r.refused(resolve.KindNamespace, objects) {
-		c.Namespaces[name] = nil
-	}
+// the first one in the list counts as the oldest.
+func (r *reader) resolve(objects []*object, files map[string]acceptedFile) (State, []model.Problem) {
+	c := resolve.Candidates{Namespaces: map[string]*model.Namespace{}}
 	state := State{Positions: make(map[model.Ref]Position, len(objects))}
-	for _, o := range order {
+	for _, o := range objects {
+		state.Positions[o.ref] = o.pos
 		switch {
 		case o.network != nil:
 			c.Networks = append(c.Networks, *o.network)
@@ -265,8 +295,9 @@ func (r *reader) resolve(objects map[model.Ref]*object) (State, []model.Problem)
 			c.Bindings = append(c.Bindings, *o.binding)
 		}
 	}
-	for ref, o := range objects {
-		state.Positions[ref] = o.pos
+	c.Refused = neverValid(v1alpha1.KindNetwork, state.Positions, files)
+	for _, name := range neverValid(resolve.KindNamespace, state.Positions, files) {
+		c.Namespaces[name] = nil
 	}
 	var problems []model.Problem
 	state.State, problems = r.resolver.Resolve(c)

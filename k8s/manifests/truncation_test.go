@@ -37,7 +37,7 @@ func TestCutNamesFilesThatLostSomethingInPlace(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir := t.TempDir()
 			write(t, dir, "f.yaml", red(1)+"---\n"+blue, "other.yaml", strings.ReplaceAll(red(9), "red", "other"))
-			r := newReader(dir)
+			r := running(dir)
 			if s, errs := r.read(); len(errs) > 0 || len(s.Cut) > 0 || len(s.Networks) != 3 {
 				t.Fatalf("first read: errors %v, truncated files %q, %d networks; want only 3 networks", errs, s.Cut, len(s.Networks))
 			}

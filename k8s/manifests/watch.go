@@ -29,13 +29,17 @@ const (
 // Watch reads dir and calls apply with the result, first at once and then whenever the result changes. It
 // calls apply from the calling goroutine. Watch returns ctx's error when ctx ends, or an error if it cannot
 // create an inotify instance.
-func Watch(ctx context.Context, dir string, apply func(State, []Error)) error {
+//
+// inEffect returns the [State.Accepted] of the latest result that the caller has put into effect. Before the first one,
+// it returns that of an earlier process, or nil. A result that the caller delays must not count, because it may come from
+// a half-written file. Watch calls inEffect at its start, and then only when a file has an error.
+func Watch(ctx context.Context, dir string, inEffect func() *Accepted, apply func(State, []Error)) error {
 	fsw, err := fsnotify.NewWatcher()
 	if err != nil {
 		return fmt.Errorf("watch %s: %w: raise fs.inotify.max_user_instances", dir, err)
 	}
 	defer fsw.Close()
-	w := watcher{dir: filepath.Clean(dir), fsw: fsw, reader: newReader(dir)}
+	w := watcher{dir: filepath.Clean(dir), fsw: fsw, reader: newReader(dir, inEffect)}
 	w.follow()
 	w.lastFingerprint = w.fingerprint()
 	state, errs := w.reader.read()

@@ -33,7 +33,7 @@ func follow(t *testing.T, dir string) *follower {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		done <- Watch(ctx, dir, func(s State, e []Error) {
+		done <- Watch(ctx, dir, func() *Accepted { return f.state.Accepted }, func(s State, e []Error) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.state, f.errs = s, e

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/finding"
@@ -86,7 +87,7 @@ func manifest(kind, name, spec string) string {
 	return fmt.Sprintf("apiVersion: picot.dev/v1alpha1\nkind: %s\nmetadata: {name: %s}\nspec: %s\n", kind, name, spec)
 }
 
-// The log and `picot show status` report an error in a manifest with file, line, field and remedy. All other objects
+// The log and `picot show status` report an invalid object in a manifest with file, line, field and remedy. All other objects
 // keep working, and the report disappears when the file is corrected. The agent logs an error only after publish.Grace,
 // so the bad files exist at the same time, and share that wait.
 func TestBadManifestCostsOnlyItself(t *testing.T) {
@@ -128,7 +129,6 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 			[]string{"Network yellow", ".yaml:4: spec.prefxes: ", "unknown field", "spelling"}},
 		{"bad-duplicate-object", manifest("Network", "red", `{id: 8}`),
 			[]string{"Network red", "it is already defined at", "delete one of the two"}},
-		{"bad-yaml", "spec: [", []string{"line 1: ", "fix the YAML"}},
 	}
 	for i, c := range cases {
 		cases[i].words = append(c.words, c.file+".yaml")
@@ -184,6 +184,50 @@ func TestBadManifestCostsOnlyItself(t *testing.T) {
 	s.books()
 }
 
+// A restart and a takeover change nothing while files have typos, and the policy in one of them stays in effect.
+func TestARestartWithATypoChangesNothing(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, defaults)
+	const policy = `apiVersion: k8s.cni.cncf.io/v1beta1
+kind: MultiNetworkPolicy
+metadata:
+  name: closed
+  annotations: {k8s.v1.cni.cncf.io/policy-for: red}
+spec:
+  podSelector: {matchLabels: {app: db}}
+`
+	endpoint, err := os.ReadFile(filepath.Join(s.Manifests(), "endpoint-p2.yaml"))
+	s.must(err)
+	s.must(s.WriteManifest("endpoint-p2", string(endpoint)+"  podLabels: {app: db}\n"))
+	s.must(s.WriteManifest("policy", policy))
+	want := slices.Concat(trials(s.a1, s.a2, outcome{}), trials(s.a1, s.b1, outcome{arrived: true, answered: true}))
+	round := 0
+	forwards := func(when string) {
+		t.Helper()
+		testkit.Eventually(t, when, func() error {
+			round++
+			return s.run(round, want, time.Second)
+		})
+	}
+	forwards("with the policy")
+	s.must(s.WriteManifest("policy", strings.Replace(policy, "  annotations", " annotations", 1)))
+	s.must(s.WriteManifest("new", " "+manifest("Network", "blue", "{id: 7}")))
+	reported := func() error { return cmp.Or(s.shown(s.n1, "policy.yaml"), s.shown(s.n1, "new.yaml")) }
+	testkit.Eventually(t, "the typos are reported", reported)
+
+	s.must(s.n1.Kill())
+	s.must(s.n1.Start(s.ctx))
+	s.ready()
+	forwards("after a restart")
+	s.must(s.n1.TakeOver(s.ctx))
+	s.ready()
+	forwards("after a takeover")
+	out, err := s.n1.Run(s.ctx, picot, "status", "--run-dir", s.n1.RunDir())
+	if missing := holds(testkit.Unwrap(out), []string{"policy.yaml", "line 5: "}); err == nil || missing != nil {
+		t.Errorf("picot status must fail and name the line: %v, %v", err, missing)
+	}
+}
+
 // No frame is lost when a manifest is truncated and rewritten in place, because the agent delays the deletions until
 // the objects are back. The test reads the drop counters of the agent and the XDP program, because ping would also
 // count the frames that a busy machine loses.
@@ -204,6 +248,10 @@ func TestManifestWrittenInPlaceLosesNoFrame(t *testing.T) {
 		s.told(s.n1, "deleted", name+".yaml shrank while it was being written")
 		for _, f := range floods {
 			f.flows()
+		}
+		if name == "endpoint-p1" { // the empty file must not count as its last accepted content
+			s.must(os.WriteFile(file, []byte("kind: ["), 0o600))
+			s.repaired(s.n1, "shrank while it was being written")
 		}
 		s.must(os.WriteFile(file, good, 0o600)) // this rewrites the file in place, with the same inode
 		s.repaired(s.n1, "shrank while it was being written")

@@ -10,9 +10,10 @@ import (
 	"testing"
 
 	"picot.dev/picot/internal/testkit"
+	"picot.dev/picot/k8s/manifests"
 )
 
-// A new agent that refuses a manifest waits, and takes over once the file is corrected.
+// A new agent without stored manifests waits for a refused file, and takes over once the file is corrected.
 func TestUpgradeWaitsForARefusedManifest(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, defaults)
@@ -20,6 +21,8 @@ func TestUpgradeWaitsForARefusedManifest(t *testing.T) {
 	pid := s.n1.PID()
 	large := "apiVersion: v1\nkind: Namespace\nmetadata: {name: large}\n# " + strings.Repeat("-", 1_100_000)
 	s.must(s.WriteManifest("large", large))
+	testkit.Eventually(t, "the old agent has read the file", func() error { return s.shown(s.n1, "large.yaml") })
+	s.must(os.RemoveAll(manifests.StorePath(s.StateDir(), s.n1.Name)))
 
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	s.must(err)

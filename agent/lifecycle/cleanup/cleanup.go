@@ -38,9 +38,9 @@ import (
 type Config struct {
 	BPFFS, PinDir, RunDir         string
 	ControlSocket, TakeoverSocket string
-	// PrivateKey and PodHistory are the node's files in StateDir. If StateDir is empty, they are not removed.
-	StateDir, PrivateKey, PodHistory string
-	Owner                            routes.Owner
+	// PrivateKey, PodHistory and Manifests are the node's files in StateDir. If StateDir is empty, they are not removed.
+	StateDir, PrivateKey, PodHistory, Manifests string
+	Owner                                       routes.Owner
 }
 
 // Run calls report for each item that it removes; with dryRun it removes nothing. It continues after errors.
@@ -86,6 +86,7 @@ func Run(c Config, dryRun bool, report func(string)) error {
 	if c.StateDir != "" {
 		removeSaved("private key", c.PrivateKey)
 		removeSaved("history of the pods' interfaces", c.PodHistory)
+		removeSaved("accepted content of the manifests", c.Manifests)
 	}
 	if _, err := control.Get(context.Background(), c.RunDir, "/gateway/health"); errors.Is(err, control.ErrNoGateway) {
 		remove("directory of the stopped OVN gateway", control.GatewayDir(c.RunDir), os.RemoveAll)

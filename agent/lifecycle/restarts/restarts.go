@@ -25,6 +25,9 @@ type record struct {
 	status.Restarts
 	// Stopped is true if the last agent was asked to stop. An agent that fails cannot record anything.
 	Stopped bool `json:"stopped"`
+	// StoresManifests is true if the last agent left no outdated copy of the manifests in the state directory. An agent that
+	// does not know of that copy also drops this field.
+	StoresManifests bool `json:"storesManifests"`
 }
 
 // Started records that an agent has begun to forward, and returns the node's counts. A takeover is not a restart, and
@@ -39,12 +42,19 @@ func Started(runDir string, tookOver bool, now time.Time) (status.Restarts, erro
 		r.AfterFailure++
 		r.LastFailure = now.UTC().Truncate(time.Second)
 	}
-	return r.Restarts, write(runDir, record{Restarts: r.Restarts})
+	return r.Restarts, write(runDir, record{Restarts: r.Restarts, StoresManifests: true})
 }
 
 // Stopped records that the agent ends on request, and that no other agent has taken over.
 func Stopped(runDir string, counts status.Restarts) error {
-	return write(runDir, record{Restarts: counts, Stopped: true})
+	return write(runDir, record{Restarts: counts, Stopped: true, StoresManifests: true})
+}
+
+// ManifestsOutdated reports whether the last agent since the node's boot may have applied manifests without storing them,
+// as the agent of a rollback does.
+func ManifestsOutdated(runDir string) bool {
+	r, found := read(runDir)
+	return found && !r.StoresManifests
 }
 
 // read treats a damaged file like a missing one, because counting must never prevent a start.

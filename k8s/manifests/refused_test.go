@@ -25,56 +25,37 @@ func indent(text string) string {
 	return "  " + strings.ReplaceAll(strings.TrimSuffix(text, "\n"), "\n", "\n  ") + "\n"
 }
 
-// wantHidden checks that a file is refused, and whether a starting agent waits for it.
-func wantHidden(t *testing.T, text string, hidden bool) {
+// wantRefused checks that a file has an error, and whether it is refused as a whole.
+func wantRefused(t *testing.T, text string, refused bool) {
 	t.Helper()
 	dir := t.TempDir()
 	write(t, dir, "lab.yaml", lab, "refused.yaml", text)
-	if s, errs := Load(dir); len(errs) == 0 || (len(s.HiddenPolicies) > 0) != hidden || len(s.Endpoints) != 1 {
-		t.Errorf("%s\nhides a policy: %t, want %t; %d endpoints, want 1; errors: %v", text, len(s.HiddenPolicies) > 0, hidden, len(s.Endpoints), errs)
+	if s, errs := Load(dir); len(errs) == 0 || (s.Accepted == nil) != refused || len(s.Endpoints) != 1 {
+		t.Errorf("%s\nis refused: %t, want %t; %d endpoints, want 1; errors: %v", text, s.Accepted == nil, refused, len(s.Endpoints), errs)
 	}
 }
 
-func TestMentioningAPolicyStopsNoForwarding(t *testing.T) {
-	const words = "for the MultiNetworkPolicy, see policy-for in k8s.cni.cncf.io/v1beta1"
+func TestAnObjectThatIsClearlyNoPolicyRefusesNoFile(t *testing.T) {
 	metadata := func(text string) string {
 		return strings.Replace(webEndpoint, "  name: web\n", "  name: web\n"+indent(text), 1)
 	}
 	for name, text := range map[string]string{
-		"a comment":            "# " + words + "\n" + webEndpoint + "  mtu: 1400 # kind: Namespace\n",
-		"a policy in comments": strings.ReplaceAll(indent(dbPolicy), "  ", "# ") + webEndpoint,
-		"a name":               strings.Replace(webEndpoint, "name: web", "name: multinetworkpolicy", 1),
-		"a label":              metadata("labels: {test: MultiNetworkPolicy, policy-for: db}"),
-		"an annotation":        metadata("annotations:\n  note: " + words),
-		"a policy in quotes":   metadata(fmt.Sprintf("annotations: {a: '%s', b: %[1]q}", jsonPolicy("db"))),
-		"a policy in a block":  metadata("annotations:\n  note: |- # why\n" + indent(indent(dbPolicy+"\n"+teamA))),
-		"a common annotation":  metadata("annotations: {k8s.v1.cni.cncf.io/policy-for: red}"),
+		"a misspelt field":      strings.Replace(webEndpoint, "nodeName", "nodeNam", 1),
+		"a policy's apiVersion": strings.Replace(webEndpoint, "picot.dev/v1alpha1", "k8s.cni.cncf.io/v1beta1", 1),
+		"a common annotation":   metadata("annotations: {k8s.v1.cni.cncf.io/policy-for: red}") + "  typo: 1",
+		"a label named kind":    metadata("labels: {kind: namespace}") + "  podLabels: {kind: MultiNetworkPolicy}\n  typo: 1",
+		"an owner":              metadata("ownerReferences: [{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, name: db}]") + "  typo: 1",
+		"a typed kustomization": "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\npatches:\n- target: {kind: MultiNetworkPolicy, name: db}",
+		"a ConfigMap":           "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  p.yaml: |\n" + indent(indent(dbPolicy)),
+		"the policies' CRD":     "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: a}, spec: {names: {kind: MultiNetworkPolicy}}}",
+		"a definition":          "{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: a}}",
+		"a NetworkPolicy":       "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: a}, spec: {podSelector: {}}}",
 	} {
-		t.Run(name, func(t *testing.T) {
-			for _, mistake := range []string{"nodeNam: node1", "nodeName: [node1", "nodeName node1", "nodeName: a\n  nodeName: b"} {
-				wantHidden(t, strings.Replace(text, "nodeName: node1", mistake, 1), false)
-			}
-			wantHidden(t, strings.Replace(text, "v1alpha1", "v1", 1), false)
-		})
-	}
-	const kustomization = "resources:\n- multinetworkpolicy.yaml\n"
-	const patches = "patches:\n- target: {kind: MultiNetworkPolicy, name: db}\n- target: {kind: Namespace}\n"
-	for name, text := range map[string]string{
-		"a kustomization":        kustomization + patches + "commonAnnotations: {k8s.v1.cni.cncf.io/policy-for: red}",
-		"a typed kustomization":  "apiVersion: kustomize.config.k8s.io/v1beta1\nkind: Kustomization\n" + kustomization + patches,
-		"a broken kustomization": kustomization + " namespace: a: b",
-		"a label named kind":     metadata("labels: {kind: namespace}") + "  podLabels: {kind: MultiNetworkPolicy}\n  typo: 1",
-		"an owner":               metadata("ownerReferences: [{apiVersion: k8s.cni.cncf.io/v1beta1, kind: MultiNetworkPolicy, name: db}]") + "  typo: 1",
-		"a ConfigMap":            "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndata:\n  p.yaml: |\n" + indent(indent(dbPolicy)),
-		"the policies' CRD":      "{apiVersion: apiextensions.k8s.io/v1, kind: CustomResourceDefinition, metadata: {name: a}, spec: {names: {kind: MultiNetworkPolicy}}}",
-		"a definition":           "{apiVersion: k8s.cni.cncf.io/v1, kind: NetworkAttachmentDefinition, metadata: {name: a}}",
-		"a policy's apiVersion":  strings.Replace(webEndpoint, "picot.dev/v1alpha1", "k8s.cni.cncf.io/v1beta1", 1),
-	} {
-		t.Run(name, func(t *testing.T) { wantHidden(t, text, false) })
+		t.Run(name, func(t *testing.T) { wantRefused(t, text, false) })
 	}
 }
 
-func TestAMisplacedPolicyOrNamespaceStopsForwarding(t *testing.T) {
+func TestAMisplacedPolicyOrNamespaceRefusesItsFile(t *testing.T) {
 	const namespace = "apiVersion: v1\nkind: Namespace\nmetadata:\n  name: shop\n  labels: {team: a}\n"
 	for name, object := range map[string]string{"policy": dbPolicy, "Namespace": namespace} {
 		for mistake, text := range map[string]string{
@@ -107,14 +88,14 @@ func TestAMisplacedPolicyOrNamespaceStopsForwarding(t *testing.T) {
 			"without a kind":                  strings.Replace(object, "kind:", "knd:", 1),
 			"without a name":                  strings.NewReplacer("name:", "nam:", "v1", "v2").Replace(object),
 		} {
-			t.Run(name+" "+mistake, func(t *testing.T) { wantHidden(t, text, true) })
+			t.Run(name+" "+mistake, func(t *testing.T) { wantRefused(t, text, true) })
 		}
 	}
 	for _, object := range []string{jsonPolicy("db"), teamA} {
-		wantHidden(t, strings.NewReplacer(`"`, "", " ", "").Replace(object), true)
+		wantRefused(t, strings.NewReplacer(`"`, "", " ", "").Replace(object), true)
 	}
-	wantHidden(t, "{apiVersion:v1, kind:Namespace, metadata: {name: a}}", true)
-	wantHidden(t, "{apiVersion:k8s.cni.cncf.io/v1beta1, kind:MultiNetworkPolicy, metadata: {name: a}}", true)
+	wantRefused(t, "{apiVersion:v1, kind:Namespace, metadata: {name: a}}", true)
+	wantRefused(t, "{apiVersion:k8s.cni.cncf.io/v1beta1, kind:MultiNetworkPolicy, metadata: {name: a}}", true)
 }
 
 // Each character in turn is deleted, or gets punctuation in front of it.
@@ -128,13 +109,9 @@ func TestNoTypoInThePunctuationHidesAnObjectUnnoticed(t *testing.T) {
 				if rest == "" {
 					text = object[:at] + object[at+1:]
 				}
-				// A Namespace is known only by its kind, so a typo in that word makes it an object of another kind.
-				if strings.Contains(object, "Namespace") && !strings.Contains(text, "Namespace") {
-					continue
-				}
 				c := decode("f.yaml", yamlfile.Objects([]byte(text)))
-				noticed := c.hidesPolicy || len(c.objects)+len(c.closed) > 0
-				for ref := range c.refused {
+				noticed := c.refused || len(c.objects) > 0
+				for ref := range c.invalid {
 					noticed = noticed || ref.Kind == "Namespace"
 				}
 				if !noticed {
