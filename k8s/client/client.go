@@ -47,6 +47,7 @@ type Client struct {
 	definitions  rest.Interface
 	restores     *restores
 	refusals     *refusals
+	watches      *watches
 }
 
 // maxKubeconfig is the maximum size of a kubeconfig file. One cluster with its certificates takes about 6 KiB.
@@ -89,6 +90,7 @@ func New(config *rest.Config) (*Client, error) {
 	c.UserAgent = cmp.Or(c.UserAgent, UserAgent)
 	restored := &restores{next: make(chan struct{})}
 	refused := &refusals{byRequest: map[string]*refusal{}}
+	running := &watches{}
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper {
 		return &observing{next: guarded{next}, refusals: refused, repeats: config.Transport == nil}
 	})
@@ -102,7 +104,7 @@ func New(config *rest.Config) (*Client, error) {
 		c.NegotiatedSerializer = codecs.WithoutConversion()
 		r, failed := rest.RESTClientForConfigAndClient(c, connection)
 		err = cmp.Or(err, failed)
-		return withTimeout{r, cmp.Or(c.Timeout, timeout), restored}
+		return withTimeout{r, cmp.Or(c.Timeout, timeout), restored, running}
 	}
 	api := &Client{
 		rest:         group("/apis", v1alpha1.SchemeGroupVersion()),
@@ -115,6 +117,7 @@ func New(config *rest.Config) (*Client, error) {
 		definitions:  group("/apis", definitionsVersion()),
 		restores:     restored,
 		refusals:     refused,
+		watches:      running,
 	}
 	if err != nil {
 		return nil, fmt.Errorf("API client: %w", err)
@@ -127,8 +130,10 @@ func New(config *rest.Config) (*Client, error) {
 // long-running watches.
 type withTimeout struct {
 	rest.Interface
-	limit    time.Duration
-	restores *restores // lets an Informer find its Client's restores
+	limit time.Duration
+	// Through these, an Informer reaches the Client of its collection.
+	restores *restores
+	watches  *watches
 }
 
 // Get implements rest.Interface.

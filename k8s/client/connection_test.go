@@ -75,7 +75,7 @@ func (s *counting) start(t *testing.T, l net.Listener, config *rest.Config) *Cli
 	testkit.Must(t, err)
 	for range watchers / 2 {
 		go NewInformer(c.Core().Nodes(), InformerOptions[*corev1.Node]{}).Run(t.Context())
-		go Reflect(t.Context(), slog.New(slog.DiscardHandler), "nodes", &cache.ListWatch{
+		requests := &cache.ListWatch{
 			ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 				return c.Core().Nodes().List(ctx, o)
 			},
@@ -84,7 +84,10 @@ func (s *counting) start(t *testing.T, l net.Listener, config *rest.Config) *Cli
 					return &corev1.Node{ResourceVersion: "7", Annotations: map[string]string{metav1.InitialEventsAnnotationKey: "true"}}, nil
 				})
 			},
-		}, &corev1.Node{}, cache.NewStore(cache.MetaNamespaceKeyFunc))
+		}
+		go c.Reflect(t.Context(), ReflectOptions{
+			Resource: "nodes", From: requests, Example: &corev1.Node{}, To: cache.NewStore(cache.MetaNamespaceKeyFunc), Log: slog.New(slog.DiscardHandler),
+		})
 	}
 	return c
 }

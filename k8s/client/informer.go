@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"reflect"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -35,7 +34,9 @@ type InformerOptions[T Object] struct {
 	Changed func(o T, deleted bool)
 	// Synced is called once, after Changed was called for all objects of the first list.
 	Synced func()
-	Log    *slog.Logger
+	// Optional is true if the cluster may lack the kind's CRD. [Client.WatchError] then does not report that.
+	Optional bool
+	Log      *slog.Logger
 }
 
 // Informer is a client-go informer with a typed cache. Unlike a plain informer it reports whether
@@ -46,8 +47,8 @@ type Informer[T Object] struct {
 	controller cache.Controller
 	logger     klog.Logger
 	synced     func()
-	failure    atomic.Pointer[error] // the result of Err
-	health     WatchHealth
+	state      *watchState
+	watches    *watches // those of its Client
 }
 
 // indexName names the only index of an Informer.
@@ -56,8 +57,12 @@ const indexName = "index"
 // NewInformer returns an Informer whose cache is empty until Run is called. T must be the type of
 // the collection's objects.
 func NewInformer[T Object, L runtime.Object](from Collection[L], o InformerOptions[T]) *Informer[T] {
-	i := &Informer[T]{logger: Quiet(cmp.Or(o.Log, slog.New(slog.DiscardHandler))), synced: o.Synced}
-	requests := &restoreAware[L]{from: from, restores: restoresOf(from)}
+	origin := originOf(from)
+	i := &Informer[T]{
+		logger: Quiet(cmp.Or(o.Log, slog.New(slog.DiscardHandler))), synced: o.Synced,
+		state: &watchState{resource: origin.resource, optional: o.Optional}, watches: origin.watches,
+	}
+	requests := &restoreAware[L]{from: from, restores: origin.restores}
 	indexers := cache.Indexers{}
 	if o.Index != nil {
 		indexers[indexName] = func(object any) ([]string, error) { return []string{o.Index(object.(T))}, nil }
@@ -78,7 +83,7 @@ func NewInformer[T Object, L runtime.Object](from Collection[L], o InformerOptio
 				if err != nil {
 					return nil, err
 				}
-				return i.health.Observe(ctx, w, opts, func(err error) { i.failure.Store(&err) }), nil
+				return i.state.health.Observe(ctx, w, opts, func(err error) { i.state.record(ctx, err) }), nil
 			},
 		},
 	})
@@ -96,7 +101,7 @@ func repeat[T Object, R any](ctx context.Context, i *Informer[T], retryable func
 	for failures := 1; ; failures++ {
 		result, err := request()
 		if err != nil {
-			i.failure.Store(&err)
+			i.state.record(ctx, err)
 		}
 		if err == nil || !retryable(err) {
 			return result, err
@@ -159,6 +164,8 @@ func (o *InformerOptions[T]) handler() cache.ResourceEventHandlerFuncs {
 
 // Run keeps the cache up to date until ctx ends. Call it once.
 func (i *Informer[T]) Run(ctx context.Context) {
+	remove := i.watches.add(i.state)
+	defer remove()
 	var group sync.WaitGroup
 	defer group.Wait()
 	group.Go(func() { i.controller.RunWithContext(klog.NewContext(ctx, i.logger)) })
@@ -181,12 +188,7 @@ func (i *Informer[T]) WaitForSync(ctx context.Context) bool {
 func (i *Informer[T]) HasSynced() bool { return cache.IsDone(i.controller.HasSyncedChecker()) }
 
 // Err returns the error of the latest failed list or watch, or nil if a watch has worked since then.
-func (i *Informer[T]) Err() error {
-	if err := i.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
-}
+func (i *Informer[T]) Err() error { return i.state.err() }
 
 // Watching reports whether the cache has synced and its watch works.
 func (i *Informer[T]) Watching() bool { return i.HasSynced() && i.Err() == nil }

@@ -51,19 +51,6 @@ func (c *Client) Restored() <-chan struct{} { return c.restores.upcoming() }
 // [Client.Restored] from the time when the caller saw the newer state, so that each restore counts once.
 func (c *Client) NoteRestore(restored <-chan struct{}) { c.restores.note(restored) }
 
-// restoresOf returns the restores of the Client to which a collection belongs, or nil if it belongs to none.
-func restoresOf(collection any) *restores {
-	if typed, ok := collection.(interface{ sharedRestores() *restores }); ok {
-		return typed.sharedRestores()
-	}
-	return nil
-}
-
-func (t Typed[O, L]) sharedRestores() *restores {
-	group, _ := t.group.(withTimeout)
-	return group.restores
-}
-
 // restoreAware sends the requests of one Informer, and makes it list all objects again after a restore.
 type restoreAware[L runtime.Object] struct {
 	from     Collection[L]

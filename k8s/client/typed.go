@@ -99,6 +99,25 @@ type Collection[L runtime.Object] interface {
 	Watch(context.Context, metav1.ListOptions) (watch.Interface, error)
 }
 
+// origin describes where a Collection comes from. It is empty if the collection belongs to no Client.
+type origin struct {
+	resource string
+	restores *restores
+	watches  *watches
+}
+
+func originOf(collection any) origin {
+	if typed, ok := collection.(interface{ origin() origin }); ok {
+		return typed.origin()
+	}
+	return origin{}
+}
+
+func (t Typed[O, L]) origin() origin {
+	group, _ := t.group.(withTimeout)
+	return origin{t.resource.Name, group.restores, group.watches}
+}
+
 // Each lists the objects that opts selects, one page at a time, and calls f for each object. It
 // stops at the first error. T must be the type of the collection's objects.
 func Each[T Object, L runtime.Object](ctx context.Context, from Collection[L], opts metav1.ListOptions, f func(T) error) error {

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"sync/atomic"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -23,41 +22,23 @@ type bindingWatch struct {
 	resource string
 	pools    *pools // counts the Neighbors; nil in the watch of FDBEntries
 	suspects suspects[listedBinding]
-	failure  atomic.Pointer[error] // the error of the latest list or watch, until a watch works
 }
 
 // run watches the bindings until ctx ends.
 func (w *bindingWatch) run(ctx context.Context, api *client.Client, log *slog.Logger) {
-	var health client.WatchHealth
-	report := func(err error) { w.failure.Store(&err) }
-	client.Reflect(ctx, log, w.resource, &cache.ListWatch{
-		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (list runtime.Object, err error) {
+	requests := &cache.ListWatch{
+		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			if w.resource == v1alpha1.ResourceFDBEntries {
-				list, err = api.FDBEntries().List(ctx, o)
-			} else {
-				list, err = api.Neighbors().List(ctx, o)
+				return api.FDBEntries().List(ctx, o)
 			}
-			if err != nil {
-				report(err)
-			}
-			return list, err
+			return api.Neighbors().List(ctx, o)
 		},
 		WatchFuncWithContext: func(ctx context.Context, o metav1.ListOptions) (watch.Interface, error) {
-			stream, err := api.Stream(ctx, client.Resource{Name: w.resource}, o, w.decode)
-			if err != nil {
-				report(err)
-				return nil, err
-			}
-			return health.Observe(ctx, stream, o, report), nil
+			return api.Stream(ctx, client.Resource{Name: w.resource}, o, w.decode)
 		},
-	}, w.newObject(metav1.ObjectMeta{}, v1alpha1.NeighborSpec{}), w)
-}
-
-func (w *bindingWatch) watchError() error {
-	if err := w.failure.Load(); err != nil {
-		return *err
 	}
-	return nil
+	example := w.newObject(metav1.ObjectMeta{}, v1alpha1.NeighborSpec{})
+	api.Reflect(ctx, client.ReflectOptions{Resource: w.resource, From: requests, Example: example, To: w, Log: log})
 }
 
 func (w *bindingWatch) newObject(m metav1.ObjectMeta, spec v1alpha1.NeighborSpec) client.Object {

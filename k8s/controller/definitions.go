@@ -79,16 +79,6 @@ func (d *definitions) findings() finding.List {
 	return nil
 }
 
-// watchError returns the error of the watch of definitions. A cluster without Multus is not a fault.
-func (d *definitions) watchError() error {
-	if g := d.current.Load(); g != nil {
-		if err := g.stored.Err(); !apierrors.IsNotFound(err) {
-			return err
-		}
-	}
-	return nil
-}
-
 // run returns when ctx has ended.
 func (d *definitions) run(ctx context.Context) {
 	select {
@@ -113,7 +103,7 @@ func (d *definitions) generate(ctx context.Context) {
 	// The status of Networks has another writer, so no ID waits for definitions, or for a slow webhook that checks them.
 	g.writer = writer.New[types.NamespacedName](writer.Options{API: d.client, Rate: d.rate, Burst: int(max(d.rate, 1)), Workers: 4, Log: d.log})
 	g.stored = client.NewInformer(d.client.Definitions(""), client.InformerOptions[*definition]{
-		Trim: trimDefinition, Changed: g.noteDefinition, Log: d.log,
+		Trim: trimDefinition, Changed: g.noteDefinition, Optional: true, Log: d.log,
 	})
 	d.current.Store(g)
 	defer d.current.Store(nil)

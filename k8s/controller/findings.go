@@ -3,7 +3,6 @@
 package controller
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -26,17 +25,17 @@ func (r *Replica) Findings() finding.List {
 			Cause: fmt.Sprintf("the replica on node %s cannot use the Lease %s: %v", r.o.Node, active.LeaseName, err), Remedy: requestRemedy(err),
 		}}
 	}
-	return r.termFindings()
+	return r.workFindings()
 }
 
-// termFindings returns the findings of the active replica, or nil if this replica stands by.
-func (r *Replica) termFindings() finding.List {
+// workFindings returns the findings about the work of this replica. One that stands by has the watches of package rollout.
+func (r *Replica) workFindings() finding.List {
 	t := r.term.Load()
 	if t == nil {
-		return nil
+		return r.watchFindings()
 	}
 	return slices.Concat(
-		t.watchFindings(r.o.Namespace), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.agentless.findings(),
+		r.watchFindings(), t.networks.findings(), t.networks.pools.findings(), t.nodes.findings(), t.agentless.findings(),
 		t.unmatched.found.Get(), t.definitions.findings(), t.replacer.findings(), r.rollout.Findings(),
 		client.RefusalFindings(r.client.Refusals(), active.Deployment(r.o.Namespace), r.o.Namespace),
 	).Sorted()
@@ -56,26 +55,17 @@ func (r *Replica) agentFindings() finding.List {
 }
 
 // watchFindings returns one finding if any watch fails, because such failures usually have the same cause.
-func (t *term) watchFindings(namespace string) finding.List {
-	f := finding.Finding{Code: finding.ControllerWatchFailed, Object: active.Deployment(namespace), Severity: finding.Problem}
-	err := cmp.Or(t.nodes.watchError(), t.networks.users.endpoints.Err(), t.replacer.pods.Err(), t.unmatched.namespaces.Err(),
-		t.definitions.watchError())
-	for _, w := range t.orphans.bindings {
-		err = cmp.Or(err, w.watchError())
-	}
-	networks := t.networks.view.WatchFindings()
-	if apierrors.IsNotFound(err) || (len(networks) > 0 && networks[0].Code == finding.CRDMissing) {
-		f.Severity = finding.Unready
-	}
-	switch {
-	case err != nil:
-		f.Cause = fmt.Sprintf("a watch fails: %v", err)
-		f.Remedy = requestRemedy(err)
-	case len(networks) > 0:
-		f.Cause = "it cannot watch the Networks"
-		f.Remedy = networks[0].Remedy
-	default:
+func (r *Replica) watchFindings() finding.List {
+	err := r.client.WatchError()
+	if err == nil {
 		return nil
+	}
+	f := finding.Finding{
+		Code: finding.ControllerWatchFailed, Object: active.Deployment(r.o.Namespace), Severity: finding.Problem,
+		Cause: err.Error(), Remedy: requestRemedy(err),
+	}
+	if apierrors.IsNotFound(err) {
+		f.Severity = finding.Unready
 	}
 	return finding.List{f}
 }

@@ -76,7 +76,6 @@ type nodes struct {
 	witnesses      *reclaim.Witnesses
 	faults         *faults.Collector
 	down           map[string]bool // the nodes that the agents find silent, as of the latest check
-	watchErr       error           // why a watch failed at the latest check
 	verdicts       map[string]reclaim.Verdict
 
 	deleted map[string]time.Time // since when each Node is known to be deleted, until its SRv6Node is gone too
@@ -150,7 +149,7 @@ func (n *nodes) run(ctx context.Context) {
 		case <-tick.C:
 			// Wait for the agents' pods, so that no node without picot gets an SRv6Node, unless they cannot be read.
 			nodesKnown := n.objects.Watching() && (n.agents.HasSynced() || n.agents.Err() != nil)
-			n.check([numWatches]bool{nodesKnown, leases.Watching(), stored.Watching()}, cmp.Or(n.objects.Err(), leases.Err(), stored.Err(), n.agents.Err()))
+			n.check([numWatches]bool{nodesKnown, leases.Watching(), stored.Watching()})
 		}
 	}
 }
@@ -236,7 +235,7 @@ func (n *nodes) setSRv6Node(o *v1alpha1.SRv6Node, gone bool) {
 
 // check decides again which nodes are dead, from the latest changes of Nodes, Leases and SRv6Nodes, and
 // queues the SRv6Nodes that may need a write.
-func (n *nodes) check(watching [numWatches]bool, watchErr error) {
+func (n *nodes) check(watching [numWatches]bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.watching != watching {
@@ -244,7 +243,6 @@ func (n *nodes) check(watching [numWatches]bool, watchErr error) {
 	}
 	wasListed := n.listed()
 	n.watching = watching
-	n.watchErr = watchErr
 	now := n.mono()
 	if n.listed() {
 		n.findAbsent()
@@ -315,12 +313,6 @@ func (n *nodes) uid(name string) string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.stored[name].version.UID
-}
-
-func (n *nodes) watchError() error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.watchErr
 }
 
 func (n *nodes) allDirty() {

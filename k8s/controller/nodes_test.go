@@ -27,9 +27,9 @@ func TestDeadNodeStaysDeadWhenAnotherReplicaTakesOver(t *testing.T) {
 	node := &v1alpha1.SRv6Node{ObjectMeta: name}
 	node.Status.Conditions = []metav1.Condition{{Type: v1alpha1.ConditionAlive, Status: metav1.ConditionFalse}}
 	n.setSRv6Node(node, false)
-	n.check([numWatches]bool{srv6Nodes: true}, nil)
+	n.check([numWatches]bool{srv6Nodes: true})
 	n.setLease(&coordinationv1.Lease{ObjectMeta: name}, false)
-	n.check([numWatches]bool{true, true, true}, nil)
+	n.check([numWatches]bool{true, true, true})
 	if v := n.verdict("dead"); v.Node == "" || v.Alive {
 		t.Errorf("got the verdict %+v, want a dead node", v)
 	}
@@ -55,7 +55,7 @@ func TestOnlySilenceThatTheControllerHasWatchedCounts(t *testing.T) {
 			renew := func(node string) {
 				object := metav1.ObjectMeta{Name: node, ResourceVersion: time.Now().String()}
 				n.setLease(&coordinationv1.Lease{ObjectMeta: object}, false)
-				n.check([numWatches]bool{true, true, true}, nil)
+				n.check([numWatches]bool{true, true, true})
 			}
 			renew("silent")
 			time.Sleep(c.stalled)

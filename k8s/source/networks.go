@@ -10,7 +10,6 @@ import (
 	"slices"
 	"sync"
 
-	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
@@ -154,9 +153,6 @@ func (n *Networks) States(name string) NetworkStates {
 	defer n.mu.Unlock()
 	return n.stored[name].states
 }
-
-// WatchFindings returns a finding while the Networks cannot be listed or watched.
-func (n *Networks) WatchFindings() finding.List { return n.s.WatchFindings(false) }
 
 // Names returns the names of all networks.
 func (n *Networks) Names() []string {

@@ -196,7 +196,6 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 		}
 		s.recordResult(ctx, r, err)
 	}
-	var health client.WatchHealth
 	lw := &cache.ListWatch{
 		ListWithContextFunc: func(ctx context.Context, o metav1.ListOptions) (runtime.Object, error) {
 			l.prepare(&o)
@@ -213,15 +212,13 @@ func reflectOnce[T runtime.Object](ctx context.Context, s *Source, example T, to
 				w, err = to.watch(ctx, r, narrow(o))
 			}
 			l.watched(o, err)
-			report := func(err error) { record(ctx, request{v, true}, err) }
-			if err != nil {
-				report(err)
-				return nil, err
-			}
-			return health.Observe(ctx, w, o, report), nil
+			return w, err
 		},
 	}
-	client.Reflect(ctx, s.opts.Log, l.resource, lw, example, to)
+	s.opts.Client.Reflect(ctx, client.ReflectOptions{
+		Resource: l.resource, From: lw, Example: example, To: to, Log: s.opts.Log,
+		Watched: func(err error) { record(ctx, request{v, true}, err) },
+	})
 }
 
 func (s *sink[T]) watch(ctx context.Context, r client.Resource, o metav1.ListOptions) (watch.Interface, error) {

@@ -240,7 +240,7 @@ func natListsAddresses(t *testing.T, r *natRig) {
 
 	r.failing.Store(new("/nodes"))
 	r.start()
-	testkit.Until(t, "the watch to fail", func() bool { return r.term.WatchError() != nil })
+	testkit.Until(t, "the watch to fail", func() bool { return r.api.WatchError() != nil })
 	r.failing.Store(new("/servicecidrs"))
 	r.awaitReason("red", nat.ReasonBlocked)
 	if got := r.addresses(); got != "missing" || r.set("red") != nil {

@@ -39,6 +39,7 @@ type natRig struct {
 	*apitest.Server
 	t     *testing.T
 	admin *client.Client
+	api   *client.Client // that of picot-nat
 	term  addon.Term
 	stop  func()
 
@@ -81,6 +82,7 @@ func (r *natRig) start() {
 	config.Wrap(func(next http.RoundTripper) http.RoundTripper { return natTransport{next, r} })
 	api, err := client.New(config)
 	testkit.Must(r.t, err)
+	r.api = api
 	r.term = nat.Controller("198.51.100.1").NewTerm(addon.Options{Client: api, Namespace: v1alpha1.SystemNamespace, Log: slog.New(slog.DiscardHandler)})
 	running, cancel := context.WithCancel(ctx())
 	var group sync.WaitGroup
@@ -133,7 +135,7 @@ func (r *natRig) awaitReason(name, reason string) (message string) {
 		n := r.network(name)
 		c := meta.FindStatusCondition(n.Status.Conditions, v1alpha1.ConditionNATReady)
 		if c == nil || c.Reason != reason || c.ObservedGeneration != n.Generation || (c.Status == metav1.ConditionTrue) != (reason == "RouterReady") {
-			return fmt.Errorf("the condition is %+v, with the findings %v and %v", c, r.term.Findings(), r.term.WatchError())
+			return fmt.Errorf("the condition is %+v, with the findings %v and %v", c, r.term.Findings(), r.api.WatchError())
 		}
 		message = c.Message
 		return nil
@@ -157,7 +159,7 @@ func (r *natRig) awaitSet(name string, replicas int32) (set *appsv1.ReplicaSet) 
 	testkit.Eventually(r.t, fmt.Sprint(name, " to have ", replicas, " replicas"), func() error {
 		set = r.set(name)
 		if set == nil || *set.Spec.Replicas != replicas || !metav1.IsControlledBy(set, r.network(name)) {
-			return fmt.Errorf("it has %v, with the findings %v and %v", set, r.term.Findings(), r.term.WatchError())
+			return fmt.Errorf("it has %v, with the findings %v and %v", set, r.term.Findings(), r.api.WatchError())
 		}
 		return nil
 	})
@@ -219,6 +221,6 @@ func (r *natRig) wantNoProblem() {
 		if found := r.term.Findings(); len(found) > 0 {
 			return found[0]
 		}
-		return r.term.WatchError()
+		return r.api.WatchError()
 	})
 }

@@ -33,8 +33,6 @@ type Term interface {
 	Findings() finding.List
 	// UID returns the UID of a finding's object for its Event, or "".
 	UID(object model.Ref) string
-	// WatchError returns an error while one of the watches fails.
-	WatchError() error
 }
 
 // Options configures a [Replica]. All fields are required.
@@ -89,7 +87,8 @@ func (r *Replica) Run(ctx context.Context) {
 func (r *Replica) Findings() (list finding.List) {
 	_, err := r.elector.Holder()
 	if t := r.term.Load(); t != nil && err == nil {
-		list, err = (*t).Findings(), (*t).WatchError()
+		list = (*t).Findings()
+		err = r.o.Client.WatchError()
 	}
 	if err != nil {
 		list = append(list, finding.Finding{

@@ -3,7 +3,6 @@
 package names
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -258,9 +257,4 @@ func (t *term) UID(object model.Ref) string {
 		return string(s.UID)
 	}
 	return ""
-}
-
-// WatchError implements addon.Term.
-func (t *term) WatchError() error {
-	return cmp.Or(t.services.Err(), t.pods.Err(), t.endpoints.Err(), t.slices.Err())
 }

@@ -48,7 +48,6 @@ func Controller(serviceHost string) addon.Controller {
 type informer interface {
 	Run(context.Context)
 	Watching() bool
-	Err() error
 }
 
 // term holds the caches while a replica is active.
@@ -177,14 +176,4 @@ func (t *term) UID(object model.Ref) string {
 		return string(n.UID)
 	}
 	return ""
-}
-
-// WatchError implements addon.Term.
-func (t *term) WatchError() error {
-	for _, i := range t.informers {
-		if err := i.Err(); err != nil {
-			return err
-		}
-	}
-	return nil
 }
