@@ -14,6 +14,9 @@ const (
 	ControllerWatchFailed Code = "ControllerWatchFailed"
 	// NoLocator means that the controller has no locator for a Node, which therefore gets no SRv6Node.
 	NoLocator Code = "NoLocator"
+	// SRv6NodeWithoutNode means that an SRv6Node which the controller manages has no Node, as after a restore from a
+	// backup. The other nodes still trust that machine.
+	SRv6NodeWithoutNode Code = "SRv6NodeWithoutNode"
 	// AgentNotStarted means that a node's agent has not come up within eight times --lease-stale, or keeps
 	// restarting. It is only an Event on the Node.
 	AgentNotStarted Code = "AgentNotStarted"

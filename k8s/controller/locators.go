@@ -218,7 +218,7 @@ func (n *nodes) findings() finding.List {
 	for _, x := range n.stored {
 		list = append(list, findingsOf(x.problems)...)
 	}
-	return list
+	return append(list, n.withoutNode()...)
 }
 
 // setProblem records why a Node's SRv6Node is not as configured, and logs the error if it is new. A nil

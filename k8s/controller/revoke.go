@@ -11,7 +11,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
 
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/retry"
+	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/client"
 	"picot.dev/picot/k8s/writer"
 )
@@ -22,8 +25,12 @@ import (
 // controller must have seen the deletion, or status.registeredUID must show that this very object had a Node.
 // An owner reference cannot do that: Kubernetes would delete a restored SRv6Node, whose Node has a new UID.
 
-// revokeAfter is the time in which a deleted Node can be replaced without an interruption of its traffic.
-const revokeAfter = 3 * time.Second
+const (
+	// revokeAfter is the time in which a deleted Node can be replaced without an interruption of its traffic.
+	revokeAfter = 3 * time.Second
+	// revokeWithin is how long the revocation of a deleted Node may take before it is reported.
+	revokeWithin = 10 * time.Second
+)
 
 // hadNode reports whether status.registeredUID was set on this object, and not on an original in a backup.
 func (x *srv6Node) hadNode() bool { return x.registeredUID != "" && x.registeredUID == x.version.UID }
@@ -84,6 +91,27 @@ func (n *nodes) checkDeleted() {
 		n.allocator.retire(name, n.stored[name].nodeSpec)
 	}
 	n.allocator.forgetOldLocators()
+}
+
+// withoutNode reports each managed SRv6Node that has no Node, unless the controller is about to delete it. Only an
+// administrator knows whether its machine was revoked or has yet to register. Hold n.mu.
+func (n *nodes) withoutNode() (list finding.List) {
+	if !n.listed() {
+		return nil
+	}
+	for name, x := range n.stored {
+		_, exists := n.exists[name]
+		since, deleted := n.deleted[name]
+		if !x.managed || exists || (deleted && time.Since(since) < revokeWithin) {
+			continue
+		}
+		list = append(list, finding.Finding{
+			Code: finding.SRv6NodeWithoutNode, Object: model.Ref{Kind: v1alpha1.KindSRv6Node, Name: name}, Severity: finding.Problem,
+			Cause:  "it has no Node, but the other nodes still trust its machine",
+			Remedy: "run kubectl delete srv6node " + name + ", or restart the machine's kubelet if it belongs to the cluster",
+		})
+	}
+	return list
 }
 
 // revokeAll deletes the SRv6Nodes of deleted Nodes until ctx ends.

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/api/v1alpha1"
 	"picot.dev/picot/k8s/api/wellknown"
@@ -25,6 +26,7 @@ type machines struct {
 	server  *apisim.Server
 	link    *apisim.Link
 	options Options
+	replica *Replica
 	stop    func()
 	agents  []string
 }
@@ -49,7 +51,7 @@ const (
 	poolOf4   = "2001:db8::/62"
 )
 
-func (m *machines) start() { _, m.stop = startReplica(m.t, m.link, m.options) }
+func (m *machines) start() { m.replica, m.stop = startReplica(m.t, m.link, m.options) }
 
 // withoutController calls f between the terms of two replicas.
 func (m *machines) withoutController(f func()) {
@@ -275,6 +277,72 @@ func TestNodeThatWasNotRemovedKeepsItsSRv6Node(t *testing.T) {
 				m.wait(3 * time.Minute)
 				m.want("n1", "n2", "n3")
 				m.wantNoDeletion()
+			})
+		})
+	}
+}
+
+// wantWithoutNode checks which SRv6Nodes the controller reports for their missing Node.
+func (m *machines) wantWithoutNode(names ...string) {
+	m.t.Helper()
+	var got []string
+	for _, f := range m.replica.Findings().WithCode(finding.SRv6NodeWithoutNode) {
+		got = append(got, f.Object.Name)
+	}
+	if !slices.Equal(got, names) {
+		m.t.Fatalf("the SRv6Nodes %v are reported, want %v", got, names)
+	}
+}
+
+func TestEachSRv6NodeWithoutANodeIsReported(t *testing.T) {
+	for name, steps := range map[string]func(*machines){
+		"restored after its revocation": func(m *machines) {
+			backup := m.get("n2")
+			m.deleteNodes("n2")
+			for range 8 {
+				m.wait(time.Second)
+				m.wantWithoutNode() // an ordinary deletion causes no Event
+			}
+			m.want("n1", "n3")
+			backup.UID = ""
+			m.server.Put(backup)
+			m.wait(2 * time.Second)
+			m.wantWithoutNode("n2")
+			m.withoutController(func() {})
+			m.wait(time.Minute)
+			m.wantWithoutNode("n2")
+			m.server.Delete(m.get("n2"))
+		},
+		"all Nodes are missing": func(m *machines) {
+			m.deleteNodes(m.agents...)
+			m.wait(2 * time.Second)
+			m.wantWithoutNode(m.agents...)
+			m.register(m.agents...)
+		},
+		"its deletion waits for a finalizer": func(m *machines) {
+			o := m.get("n2")
+			o.Finalizers = []string{"example.com/keep"}
+			m.server.Put(o)
+			m.deleteNodes("n2")
+			m.wait(time.Minute)
+			m.wantWithoutNode("n2")
+			m.register("n2")
+		},
+		"written by hand": func(m *machines) {
+			o := m.get("n2")
+			o.Labels = nil
+			m.server.Put(o)
+			m.deleteNodes("n2")
+		},
+		"the Nodes cannot be read": func(m *machines) {
+			m.withoutController(func() { m.link.Set(apisim.Faults{BrokenWatches: "nodes"}) })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withMachines(t, largePool, func(m *machines) {
+				steps(m)
+				m.wait(20 * time.Second)
+				m.wantWithoutNode()
 			})
 		})
 	}

@@ -35,6 +35,18 @@ func TestMachineIsCutOffUntilItsNodeRegistersAgain(t *testing.T) {
 	}
 }
 
+func TestStatusNamesARestoredSRv6NodeWithoutANode(t *testing.T) {
+	t.Parallel()
+	c := kubelab.NewOn(t, lab.Options{Transport: model.UDP}, apitest.Options{}, "--lease-interval=1s")
+	shows := c.StatusOfUsers()
+	c.StartAgents(0)
+	c.Server.Apply(t, `{apiVersion: picot.dev/v1alpha1, kind: SRv6Node, metadata: {name: revoked, labels: {app.kubernetes.io/managed-by: picot}},
+  spec: {locator: "2001:db8:77::/64"}}`)
+	c.Eventually("the finding", func() error {
+		return shows("watcher", `problems:.*SRv6Node revoked: [^\n]*has no Node.*kubectl delete srv6node revoked.*error: the output names`)
+	})
+}
+
 func testDeletedNode(t *testing.T, c *kubelab.Cluster) {
 	const (
 		nodePath     = "/api/v1/nodes/node2"
