@@ -30,6 +30,7 @@ import (
 //	/flows                           picot observe
 //	/capture, POST /capture/stop     picot pcap
 //	POST /cni/...                    the CNI plugin; see package k8s/cni/api
+//	/successor                       the preStop hook
 //	/debug/pprof/                    Go runtime profiles
 //	/livez /readyz /healthz          health probes: 200, or 503 with the reasons
 func (a *Agent) serve(ctx context.Context) (stop func(), err error) {
@@ -60,6 +61,7 @@ func (a *Agent) handler(ctx context.Context) http.Handler {
 	captures.Handle(ctx, mux)
 	mux.HandleFunc("GET /flows", func(w http.ResponseWriter, r *http.Request) { a.serveFlows(ctx, w, r) })
 	a.handleCNI(mux)
+	mux.HandleFunc("GET /successor", a.serveSuccessor)
 	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
 	a.health(mux, publish.Readiness)

@@ -532,6 +532,7 @@ spec:
             - SYS_NICE  # schedule workers before other threads; the agent also runs without it
             - DAC_OVERRIDE # its directories on the node may belong to another user
         # The agent of a deleted pod forwards until its successor has taken over, for at most 25 s.
+        # It ends at once if that successor waits for its room.
         lifecycle:
           preStop:
             exec: {command: [/picot-probe, stop]}

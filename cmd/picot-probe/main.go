@@ -7,7 +7,7 @@
 //	picot-probe cni         the container runtime can run the CNI plugin
 //	picot-probe controller  this container's replica of the controller is ready
 //	picot-probe gateway     this container's OVN gateway is ready, or can take over from the old one
-//	picot-probe stop        no probe, but the agent's preStop hook: waits until another agent has taken over
+//	picot-probe stop        no probe, but the agent's preStop hook: waits while another agent may still take over
 //
 // The kubelet starts it every few seconds, so it is a small program without Kubernetes' libraries.
 //

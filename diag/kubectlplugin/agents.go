@@ -34,7 +34,7 @@ import (
 )
 
 const (
-	agentLabel = "app.kubernetes.io/name=picot-agent"
+	agentLabel = client.AgentSelector
 	// nodeTimeout is the default time to wait for a node's answer. "picot show" takes milliseconds, and
 	// "picot doctor" takes seconds.
 	nodeTimeout = 30 * time.Second

@@ -142,3 +142,10 @@ func Status(ctx context.Context, runDir string) (status.Status, error) {
 	}
 	return s, nil
 }
+
+// SuccessorBlocked reports whether the pod that replaces the agent in runDir cannot start until that agent's pod has ended.
+// It waits for at most wait, because that pod may not exist yet. Without an answer it returns false.
+func SuccessorBlocked(ctx context.Context, runDir string, wait time.Duration) (blocked bool) {
+	body, err := get(ctx, runDir, "/successor", wait)
+	return err == nil && json.Unmarshal(body, &blocked) == nil && blocked
+}

@@ -11,6 +11,9 @@ import (
 	"picot.dev/picot/k8s/api/wellknown"
 )
 
+// AgentSelector is the label selector of the agents' pods.
+const AgentSelector = "app.kubernetes.io/name=picot-agent"
+
 // IsGated reports whether a pod of one of picot's DaemonSets waits for the controller to find room for it.
 func IsGated(p *corev1.Pod) bool {
 	return slices.Contains(p.Spec.SchedulingGates, corev1.PodSchedulingGate{Name: wellknown.RoomGate})

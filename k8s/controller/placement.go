@@ -14,12 +14,10 @@ import (
 // A cluster may have nodes without picot. The controller treats them like Nodes that do not exist: they get no
 // SRv6Node, so no agent probes them, and they lose their objects once their Lease is stale.
 
-const agentSelector = "app.kubernetes.io/name=picot-agent"
-
 // newAgentPods returns a cache of the agents' pods, indexed by node.
 func newAgentPods(o Options, api *client.Client) *client.Informer[*corev1.Pod] {
 	return client.NewInformer(api.Core().Pods(o.Namespace), client.InformerOptions[*corev1.Pod]{
-		LabelSelector: agentSelector, Index: client.DaemonPodNode, Log: o.Log,
+		LabelSelector: client.AgentSelector, Index: client.DaemonPodNode, Log: o.Log,
 		Trim: func(p *corev1.Pod) *corev1.Pod {
 			return &corev1.Pod{Spec: corev1.PodSpec{NodeName: client.DaemonPodNode(p)}}
 		},

@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"picot.dev/picot/internal/testkit"
 )
 
 const templateWithoutCNI = " template deploy/chart -a picot.dev/uninstall.yaml --set cni.enabled=false"
@@ -60,4 +62,14 @@ func TestUpgradeKeepsTheInstallerOfTheCNIPlugin(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A deleted agent looks for its successor. Without the CNI plugin, it has no other reason to read Pods.
+func TestAgentWithoutCNIReadsOnlyThePodsOfItsNamespace(t *testing.T) {
+	s := newShell(t, "scripts/helm", "default")
+	s.run("helm install picot deploy/chart --set cni.enabled=false")
+	const canI = "kubectl auth can-i --as system:serviceaccount:default:picot-agent "
+	testkit.Until(t, "the right to watch", func() bool { return strings.Contains(s.run(canI+"watch pods || true"), "yes") })
+	s.want(canI+"list pods", "yes")
+	s.want(canI+"list pods -n kube-system || true", "no")
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -45,6 +46,21 @@ func TestFullNodeKeepsItsPods(t *testing.T) {
 	step("delete the agent", func() {
 		c.agentReturns(t)
 		c.run(t, "kubectl get pod filler")
+	})
+	step("a pod with a priority arrives after the agent's deletion", func() {
+		// While the deleted agent and its nominated successor both count, this pod would preempt another one.
+		c.run(t, "kubectl create priorityclass urgent --value=1000")
+		old := strings.TrimSpace(c.run(t, inSystem+"get"+agentPods+"-o name"))
+		deleted := time.Now()
+		c.run(t, inSystem+"delete "+old+" --timeout=24s") // an agent that waits for its successor takes more than 25 s
+		t.Logf("the old agent's pod was gone %v after its deletion", time.Since(deleted).Round(100*time.Millisecond))
+		c.run(t, `kubectl create -f - <<<'{"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "urgent"},
+			"spec": {"priorityClassName": "urgent", "terminationGracePeriodSeconds": 1, "containers": [{"name": "c",
+			"image": "busybox:1.35", "command": ["sleep", "3600"], "resources": {"requests": {"cpu": "10m"}}}]}}'
+			kubectl wait --for=condition=Ready pod/urgent --timeout=2m`)
+		c.await(t, agentIsReady)
+		c.run(t, `test -z "$(kubectl get pod filler -o jsonpath='{.metadata.deletionTimestamp}')"
+			kubectl get pod filler; kubectl delete pod urgent`)
 	})
 	step("remove the agent's pod by force while a pod waits for room", func() {
 		c.addBacklog(t, "newcomer")

@@ -3,9 +3,12 @@
 package e2ek8s
 
 import (
+	"regexp"
 	"strings"
 	"testing"
+	"time"
 
+	"picot.dev/picot/agent/lifecycle/supervise"
 	"picot.dev/picot/internal/control"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/k8s/apitest"
@@ -47,4 +50,26 @@ func TestStandbyReplacesOnlyADeletedPod(t *testing.T) {
 	unset()
 	first.wantCopies(c, "the deletion of the second pod", 2)
 	c.Reaches(a, b)
+}
+
+// The test plays the kubelet and the DaemonSet controller.
+func TestDeletedAgentOnAFullNodeEndsAtOnce(t *testing.T) {
+	t.Parallel()
+	c := kubelab.NewOn(t, lab.Options{}, apitest.Options{})
+	c.StartAgents(0)
+	c.SetAgentRunning(c.N1.Name)
+	c.Server.Patch(t, "/api/v1/nodes/node1/status", `{"status": {"capacity": {"pods": "1"}, "allocatable": {"pods": "1"}}}`)
+	c.Server.Delete(t, "/api/v1/namespaces/picot-system/pods/picot-agent-node1")
+	ended := make(chan error, 1)
+	go func() { ended <- supervise.AwaitSuccessor(t.Context(), c.N1.RunDir()) }()
+	c.Server.Apply(t, `{apiVersion: v1, kind: Pod, metadata: {name: next, namespace: picot-system, labels: {app.kubernetes.io/name: picot-agent}},
+  spec: {serviceAccountName: picot-agent, schedulingGates: [{name: picot.dev/room}], containers: [{name: c, image: none}],
+    affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [
+      {matchFields: [{key: metadata.name, operator: In, values: [node1]}]}]}}}}}`)
+	created := time.Now()
+	testkit.Must(t, <-ended)
+	t.Logf("the hook ended %v after the successor was created", time.Since(created).Round(time.Millisecond))
+	testkit.Until(t, "the agent to name its successor", func() bool {
+		return regexp.MustCompile(`ends without a takeover.*successor\W+next`).MatchString(c.N1.Log())
+	})
 }

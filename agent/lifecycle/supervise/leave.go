@@ -4,6 +4,7 @@ package supervise
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"picot.dev/picot/internal/control"
@@ -23,13 +24,15 @@ const (
 //
 // The hook cannot know whether a successor will come. The kubelet also runs it in an uninstall, in a graceful shutdown
 // of the node, and after a failed liveness probe. So it waits for at most leaveWithin, and not at all for an agent that
-// hangs or has been replaced.
+// hangs or has been replaced. A sleep would delay every pod's end, and could not tell the successor that the pod is deleted.
 //
-// A sleep would delay every pod's end, and could not tell the successor that the pod is deleted. The hook does not ask the
-// API server whether a successor will come: in an uninstall it has lost that right, and a wrong answer would cost traffic.
-// Frames still flow while it waits in vain.
+// The hook also ends if the agent finds that the successor waits for this pod's room (k8s/successor). A missing
+// successor proves nothing, and neither does a silent API server: a wrong guess would cost traffic, whereas frames still
+// flow while the hook waits in vain.
 func AwaitSuccessor(ctx context.Context, runDir string) error {
-	return awaitSuccessor(ctx, control.Leaving(runDir), func(ctx context.Context) bool { return forwards(ctx, runDir) })
+	return awaitSuccessor(ctx, control.Leaving(runDir),
+		func(ctx context.Context) bool { return forwards(ctx, runDir) },
+		func(ctx context.Context) bool { return control.SuccessorBlocked(ctx, runDir, leaveWithin) })
 }
 
 // forwards reports whether this container's agent has the node, and is live.
@@ -38,8 +41,11 @@ func forwards(ctx context.Context, runDir string) bool {
 	return err == nil && ours && ProbeAgent(ctx, runDir, "live") == nil
 }
 
-// awaitSuccessor keeps the marker set for as long as this container's agent forwards, and for at most leaveWithin.
-func awaitSuccessor(ctx context.Context, leaving control.Marker, forwards func(context.Context) bool) error {
+// awaitSuccessor keeps the marker set for as long as this container's agent forwards, and for at most leaveWithin. It
+// ends earlier if the only call of blocked returns true.
+func awaitSuccessor(ctx context.Context, leaving control.Marker, forwards, blocked func(context.Context) bool) error {
+	var asking sync.WaitGroup
+	defer asking.Wait()
 	ctx, cancel := context.WithTimeout(ctx, leaveWithin)
 	defer cancel()
 	if !forwards(ctx) {
@@ -51,6 +57,11 @@ func awaitSuccessor(ctx context.Context, leaving control.Marker, forwards func(c
 		return err
 	}
 	defer unset()
+	asking.Go(func() {
+		if blocked(ctx) {
+			cancel()
+		}
+	})
 	for retry.Sleep(ctx, leaveInterval) {
 		if !forwards(ctx) {
 			break

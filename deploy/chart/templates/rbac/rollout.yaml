@@ -51,6 +51,33 @@ metadata:
 spec:
   policyName: picot-gates
   validationActions: [Deny]
+{{- if and (include "picot.gate" .) (not .Values.cni.enabled) }}
+---
+# A deleted agent checks whether its successor waits for its room (k8s/successor). The role picot-cni includes this right.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: picot-successor
+  namespace: {{ .Release.Namespace }}
+rules:
+- apiGroups: [""]
+  resources: [pods]
+  verbs: [list, watch]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: picot-successor
+  namespace: {{ .Release.Namespace }}
+roleRef:
+  apiGroup: rbac.authorization.k8s.io
+  kind: Role
+  name: picot-successor
+subjects:
+- kind: ServiceAccount
+  name: picot-agent
+  namespace: {{ .Release.Namespace }}
+{{- end }}
 {{- $cni := include "picot.cni" . | fromJson }}
 {{- if and .Values.cni.enabled (not $cni.multus) }}
 {{- /*
