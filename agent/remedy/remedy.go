@@ -33,6 +33,9 @@ const (
 	addressConflict  = "AddressConflict"
 )
 
+// FewerHeartbeats is the remedy for a host that exceeds its rate limit for heartbeats.
+const FewerHeartbeats = "use a longer interval or fewer instances, or send the heartbeats by unicast, as keepalived does with unicast_peer"
+
 // For explains the flow d of port p. It returns false if rules have denied the flow, or if the setting has been
 // applied since.
 func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
@@ -63,6 +66,10 @@ func For(s *table.Snapshot, p *table.Port, d walk.DroppedFlow) (Advice, bool) {
 		a.Reason = multicastDropped
 		a.Cause = "the workload exceeds its rate limit for groups, which no setting raises"
 		a.Remedy = "send fewer frames, or by unicast, or to a group such as 239.1.1.1 or ff05::1:1 that few members have joined"
+		if d.LosesHeartbeats() {
+			a.Cause = "the workload exceeds its rate limit for heartbeats, so other hosts may take it for dead"
+			a.Remedy = FewerHeartbeats
+		}
 		return a, true
 	case walk.CauseAddress:
 		a.Frames = "frames from " + d.Peer.String()

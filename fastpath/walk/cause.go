@@ -40,6 +40,11 @@ const (
 // IsRoutine reports whether many workloads send such frames by default, and work without an answer.
 func (d DroppedFlow) IsRoutine() bool { return d.Protocol.IsDiscovery() || d.Cause == CauseNoDHCPv6 }
 
+// LosesHeartbeats reports whether a rate limit has dropped heartbeats, whose receivers may take their sender for dead.
+func (d DroppedFlow) LosesHeartbeats() bool {
+	return d.Cause == CauseGroupRate && d.Protocol.IsHeartbeat()
+}
+
 // Key returns a value that is equal for all flows that need only one Event.
 func (d DroppedFlow) Key() DroppedFlow {
 	key := DroppedFlow{Port: d.Port, Cause: d.Cause, Protocol: d.Protocol, Inbound: d.Inbound}

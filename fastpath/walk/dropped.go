@@ -106,9 +106,10 @@ func (w *Walk) noteDropped(p *table.Port, f *Frame, d DroppedFlow) {
 	}
 }
 
-// sample passes d to the agent, unless port p has reported the same flow lately, or too many others.
+// sample passes d to the agent, unless port p has reported the same flow lately, or too many others. Of the frames of
+// a LAN, it reports only heartbeats.
 func (w *Walk) sample(p *table.Port, f *Frame, d DroppedFlow) {
-	if p.External {
+	if p.External && !d.LosesHeartbeats() {
 		return
 	}
 	d.Port = p.ID

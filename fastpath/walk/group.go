@@ -46,6 +46,9 @@ const (
 	// copyOverdraft is the amount by which later fragments may exceed copyBurst. It is enough for a datagram of 64 KiB to
 	// a thousand members.
 	copyOverdraft = 8 * copyBurst
+	// Heartbeats earn their copies separately, and can save up for more, because a router sends those of all its
+	// instances at once. A longer burst would keep the worker from the frames of other tenants.
+	heartbeatCopyBurst = 2 * copyBurst
 	// copyLen is the number of bytes for which copyCost pays. A longer frame costs as much as several.
 	copyLen = 2048
 	// skipCost is the price of a member that gets no copy.
@@ -53,6 +56,9 @@ const (
 
 	// A port may send everyoneRate frames per second to all members of its network.
 	everyoneRate, everyoneBurst = 100, 200
+	// It may send heartbeatRate heartbeats besides. That is enough for the 255 virtual routers of each address family
+	// (RFC 9568 section 5.2.3), with almost four advertisements per second each.
+	heartbeatRate, heartbeatBurst = 2000, 2000
 )
 
 // fanOut is the state between BeginGroup and the last call of NextOfGroup.
@@ -71,6 +77,7 @@ type fanOut struct {
 	toOutside bool
 	none      DropReason // why the frame ends if it has no copy; ReasonNone once it has one
 	paid      bool       // true once the sender's egress rate limit has let the frame pass
+	budget    limitKind  // the bucket that pays for the copies
 
 	isFragment bool
 	fragment   fragment.Fragment
@@ -127,22 +134,17 @@ func (w *Walk) toGroup(s *table.Snapshot, p *table.Port, f *Frame, in *ingress) 
 	return true
 }
 
-// takeEveryone reports whether the port may send a frame to all members, and counts it if so. Heartbeats count like all
-// frames, but only other heartbeats can crowd them out. So a busy program beside keepalived causes no second master.
+// takeEveryone reports whether the port may send a frame to all members, and counts it if so. Heartbeats have a limit of
+// their own. So a busy program beside keepalived causes no second master, and keepalived silences no other program.
 func (w *Walk) takeEveryone(p *table.Port, b []byte, heartbeat bool) bool {
-	everyone, heartbeats := limitEveryone, limitHeartbeats
+	limit, outside := limitEveryone, limitOutsideEveryone
+	if heartbeat {
+		limit, outside = limitHeartbeats, limitOutsideHeartbeats
+	}
 	if p.External {
-		everyone = limitOutsideEveryone.ofSender(b)
-		heartbeats = limitOutsideHeartbeats.ofSender(b)
+		limit = outside.ofSender(b)
 	}
-	if !heartbeat {
-		return w.takeFrame(p, everyone)
-	}
-	if !w.takeFrame(p, heartbeats) {
-		return false
-	}
-	w.sharedOf(p).buckets[everyone].Charge(w.Now, w.shared.portRates[everyone].Cost)
-	return true
+	return w.takeFrame(p, limit)
 }
 
 // fromGroup is like toGroup, for a decapsulated frame.
@@ -180,7 +182,7 @@ func (w *Walk) BeginGroup(s *table.Snapshot, from *table.Port, i int, f *Frame) 
 	b, l := f.Bytes(), &in.layout
 	packet.Parse(b, l)
 	_, to := group.Of(b, l)
-	*x = fanOut{frame: *f, from: from, kind: f.kind, to: to, none: ReasonGroupNoMember}
+	*x = fanOut{frame: *f, from: from, kind: f.kind, to: to, none: ReasonGroupNoMember, budget: limitCopies}
 	x.frame.isCopy = true
 	if l.Fragment {
 		x.fragment, x.isFragment = w.readFragment(b, table.NetworkID(in.network.ID))
@@ -232,7 +234,7 @@ func (w *Walk) NextOfGroup(s *table.Snapshot, c *Frame) bool {
 	}
 	if x.from != nil && x.cost > copyCost && !x.hasOwnLimit() {
 		cost := (x.cost - copyCost) * int64((x.frame.Len+copyLen-1)/copyLen)
-		w.sharedOf(x.from).buckets[limitCopies].Charge(w.Now, cost)
+		w.sharedOf(x.from).buckets[x.budget].Charge(w.Now, cost)
 		if x.overdraws {
 			w.sharedOf(x.from).buckets[limitOverdraft].Charge(w.Now, cost)
 		}

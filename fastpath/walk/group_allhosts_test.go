@@ -47,11 +47,67 @@ func TestOtherFramesToAllHostsCrowdOutNoHeartbeat(t *testing.T) {
 	for range 100 {
 		n, _ := c.passed(mdns, 100, 100*time.Millisecond)
 		c.want("a heartbeat during a flood", 'a', hsrp, allMembers)
-		passed += n + 1
+		passed += n
 	}
 	if passed > 200+10*100+1 {
 		t.Errorf("%d frames reached all hosts in 10 s", passed)
 	}
+}
+
+// A router sends the heartbeats of all its instances at once.
+func TestHeartbeatsOfHonestRoutersAllPass(t *testing.T) {
+	const hsrp = 1985
+	inClubsOnALAN(t, true, func(c *club) {
+		for _, x := range []struct {
+			instances int
+			every     time.Duration
+		}{{130, time.Second}, {30, 250 * time.Millisecond}, {510, time.Second}, {20, 10 * time.Millisecond}} {
+			for _, router := range []byte("ax") {
+				heartbeat := c.to(c.allHosts(), router, udp(hsrp, hsrp))
+				for range 5 * time.Second / x.every {
+					c.w.Now += int64(x.every)
+					for range x.instances {
+						if got := c.fates(router, heartbeat); got == "group_rate_limit" {
+							c.T.Fatalf("%c with %d instances every %v loses a heartbeat", router, x.instances, x.every)
+						}
+					}
+				}
+			}
+		}
+	})
+}
+
+func TestAFloodOfHeartbeatsIsLimitedAndCrowdsOutNothing(t *testing.T) {
+	for members, want := range map[int]int{0: 2000 + 2000, 97: (16_000 + 100_000) / 100} {
+		c := newClub(t, "239.1.1.1")
+		c.addMembers(members)
+		hsrp := c.to(Addr("224.0.0.102"), 'a', udp(1985, 1985))
+		if passed, _ := c.passed(hsrp, 10_000, time.Second); passed < want*99/100 || passed > want*101/100 {
+			t.Errorf("%d more members: %d heartbeats passed in a second, want %d", members, passed, want)
+		}
+		if passed, _ := c.passed(c.to(Addr("224.0.0.251"), 'a', udp(5353, 5353)), 50, 0); passed != 50 {
+			t.Errorf("%d more members: %d of 50 other frames passed", members, passed)
+		}
+	}
+}
+
+func TestDroppedHeartbeatsAreReported(t *testing.T) {
+	inClubsOnALAN(t, true, func(c *club) {
+		for _, host := range []byte("ax") {
+			for _, port := range []uint16{2, 1985} {
+				for range 3000 {
+					c.fates(host, c.to(c.allHosts(), host, udp(1, port)))
+				}
+			}
+			got := c.w.DroppedFlows.Take()
+			if host == 'a' && len(got) > 0 {
+				got = got[1:] // a member's other frames are reported too
+			}
+			if len(got) != 1 || got[0].Port != c.ports[host] || got[0].Cause != walk.CauseGroupRate || !got[0].Protocol.IsHeartbeat() {
+				c.T.Errorf("the flood of %c is reported as %+v", host, got)
+			}
+		}
+	})
 }
 
 func TestAStreamToAGroupCrowdsOutNoHeartbeat(t *testing.T) {

@@ -20,21 +20,22 @@ func (w *Walk) checkCopies(p *table.Port, f *Frame) DropReason {
 	return r
 }
 
-// exceedsCopies reports whether port p has caused too many copies to send the frame f. Heartbeats have a second burst,
-// so that a stream to a large group does not crowd them out.
+// exceedsCopies reports whether port p has caused too many copies to send the frame f. Heartbeats have their own budget,
+// so that they and a stream to a large group do not crowd each other out.
 func (w *Walk) exceedsCopies(p *table.Port, f *Frame) bool {
 	buckets := &w.sharedOf(p).buckets
-	debt := buckets[limitCopies].Debt(w.Now)
-	if debt <= copyBurst {
-		return false
-	}
-	overdraft := buckets[limitOverdraft].Debt(w.Now)
-	if w.decision.continues {
-		w.fan.overdraws = true
-		return overdraft > copyOverdraft
-	}
 	urgent := f.kind == group.OutsideQuery || protocol.Of(f.Bytes(), &w.ingress.layout).IsHeartbeat()
-	return debt-overdraft > 2*copyBurst || !urgent
+	switch {
+	case urgent && !w.decision.continues:
+		w.fan.budget = limitHeartbeatCopies
+		return buckets[limitHeartbeatCopies].Debt(w.Now) > heartbeatCopyBurst
+	case buckets[limitCopies].Debt(w.Now) <= copyBurst:
+		return false
+	case w.decision.continues:
+		w.fan.overdraws = true
+		return buckets[limitOverdraft].Debt(w.Now) > copyOverdraft
+	}
+	return true
 }
 
 // copyExceeds is like exceeds, for the sender's egress limit and a copy of n bytes. The limit counts the frame once for

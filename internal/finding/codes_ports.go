@@ -58,6 +58,9 @@ const (
 	// ExternalPortUnguarded means that workloads and outside hosts can reach the node through the device of an
 	// external port.
 	ExternalPortUnguarded Code = "ExternalPortUnguarded"
+	// ExternalHeartbeatsDropped means that an external port has lately dropped heartbeats, such as those of VRRP,
+	// because hosts on the LAN exceed their rate limit.
+	ExternalHeartbeatsDropped Code = "ExternalHeartbeatsDropped"
 	// ExternalPortBigTCP means that a device of an external port allows packets above 64 KiB (BIG TCP). picot drops
 	// these, so TCP to the members is slow.
 	ExternalPortBigTCP Code = "ExternalPortBigTCP"

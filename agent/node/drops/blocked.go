@@ -182,9 +182,10 @@ func (m *Manager) suspectOf(p *table.Port) *suspect {
 	return s
 }
 
-// Findings reports the workloads that use a MAC or an address that cannot work, or that receive too slowly. Other drops
-// are no fault.
-func (m *Manager) Findings() (list finding.List) {
+// Findings reports the workloads that use a MAC or an address that cannot work, or that receive too slowly, and the
+// LANs that lose heartbeats. Other drops are no fault.
+func (m *Manager) Findings() finding.List {
+	list := m.lans.findings()
 	for _, s := range m.suspects {
 		if s.found.Code != "" {
 			list = append(list, s.found)

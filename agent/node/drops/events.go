@@ -20,10 +20,11 @@ const repeatEvery = 20 * time.Minute
 
 // scope identifies the Events that share a budget: those of an endpoint, of a namespace if name is empty, or of the
 // node if both are. Each direction has its own, so that other senders cannot hide a workload's own dropped frames.
-// So has discovery, including DHCPv6, which many workloads use without need.
+// So has discovery, including DHCPv6, which many workloads use without need. So have heartbeats above their limit,
+// which can cause a failover.
 type scope struct {
-	namespace, name    string
-	inbound, discovery bool
+	namespace, name                string
+	inbound, discovery, heartbeats bool
 }
 
 func (s scope) newBudget() *rate.Limiter {
@@ -52,8 +53,10 @@ func (l *eventLimits) allow(now time.Time, namespace, name string, d walk.Droppe
 	if _, ok := l.recorded[d]; ok {
 		return false
 	}
-	in, discovery := d.Inbound, d.IsRoutine()
-	scopes := []scope{{namespace, name, in, discovery}, {namespace, "", in, discovery}, {"", "", in, discovery}}
+	of := func(namespace, name string) scope {
+		return scope{namespace, name, d.Inbound, d.IsRoutine(), d.LosesHeartbeats()}
+	}
+	scopes := []scope{of(namespace, name), of(namespace, ""), of("", "")}
 	for _, s := range scopes {
 		if b := l.budgets[s]; b != nil && b.TokensAt(now) < 1 {
 			return false
@@ -83,6 +86,10 @@ func (m *Manager) readDropped(now time.Time) {
 	m.engine.DroppedFlows().Drain(outbox.All, func(d walk.DroppedFlow) {
 		p, e := snapshot.PortByID(d.Port), m.endpointOf(d.Port)
 		if p == nil || e.Name == "" {
+			return
+		}
+		if p.External {
+			m.lans.add(now, snapshot.Networks[p.Net].Name)
 			return
 		}
 		advice, advised := remedy.For(snapshot, p, d)

@@ -95,6 +95,17 @@ func TestDiscoveryIsNoWarningAndHidesNone(t *testing.T) {
 	}
 }
 
+func TestOtherEventsHideNoDroppedHeartbeats(t *testing.T) {
+	l := newEventLimits()
+	now := time.Now()
+	for port := range uint16(1000) {
+		l.allow(now, "shop", "router", walk.DroppedFlow{Service: port})
+	}
+	if !l.allow(now, "shop", "router", walk.DroppedFlow{Cause: walk.CauseGroupRate, Protocol: protocol.VRRP}) {
+		t.Error("Events about denied flows suppressed the one about heartbeats")
+	}
+}
+
 func TestAPortKeepsOnlyItsLatestCauses(t *testing.T) {
 	c := recentCauses{}
 	for port := range uint16(1000) {

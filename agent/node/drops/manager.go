@@ -32,6 +32,7 @@ type Manager struct {
 	record   func(manager.TrafficEvent)
 	limits   eventLimits
 	causes   recentCauses
+	lans     noisyLANs
 }
 
 // New returns a manager that has no sample yet.
@@ -55,6 +56,7 @@ func (m *Manager) Apply(now time.Time) manager.Result {
 		m.readDropped(now)
 		m.recent.read(now, m.dropCounters)
 		changed = m.checkSlow() || changed
+		changed = m.lans.expire(now) || changed
 	}
 	return manager.Result{Next: m.recent.next, Changed: changed}
 }
