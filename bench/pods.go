@@ -213,7 +213,7 @@ func (s *session) whySkipped(c comparison) string {
 		return err.Error()
 	}
 	if (c.ours.driver == afXDP || c.peer.driver == afXDP) && !xsk.CanHandOver() {
-		return "veths get the driver af_packet, because this kernel cannot hand over AF_XDP sockets"
+		return "pods get the driver af_packet, because this kernel cannot hand over AF_XDP sockets"
 	}
 	if c.peer.driver == bareXDP {
 		if err := (device.Netlink{}).TryWhole(xdpprogram.NewCache()); err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/usertext"
+	cniapi "picot.dev/picot/k8s/cni/api"
 )
 
 func deviceChecks(c *Config, f *Facts) (out []Check) {
@@ -51,7 +52,7 @@ func portChecks(a subject, c *Config, f *Facts, d *Device) []Check {
 		return append(out, a.ok("driver", "af_xdp with whole TCP and UDP packets"), socketsCheck(a, d))
 	case d.Packet && f.Host.NoXDP != nil:
 		return append(out, a.ok("driver", "af_packet, because %v", f.Host.NoXDP))
-	case d.Packet && f.Host.NoHandover && d.Kind == "veth":
+	case d.Packet && f.Host.NoHandover && d.Kind == "veth" && cniapi.IsDeviceName(d.Name):
 		return append(out, a.ok("driver", "af_packet, because %v", errNoHandover))
 	case d.XDPKnown && !d.Native && d.Kind == "veth" && !d.WantsAFPacket:
 		remedy := fmt.Sprintf("recreate the veth pair with as many receive queues here as its peer has transmit queues (ip link add name %s numrxqueues N type veth peer numtxqueues N)", usertext.Shell(d.Name))

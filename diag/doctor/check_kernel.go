@@ -41,7 +41,7 @@ const newerKernel = "boot Linux 6.8 or later, or a kernel with backports of its 
 // stepLimits maps the name of each kernel test whose feature is optional to the consequence of its failure.
 var stepLimits = map[string]string{
 	stepTags:     "with af_xdp, frames lose a VLAN tag that their sender offloads, unless picot's CNI plugin has turned that offload off",
-	stepTakeover: "veths get af_packet, which is slower for small frames, and an upgrade interrupts traffic if the node has native SRv6 or a port with af_xdp",
+	stepTakeover: "the veths of picot's CNI plugin get af_packet, which is slower for small frames, and an upgrade interrupts traffic if the node has native SRv6 or a port with af_xdp",
 }
 
 func xdpCheck(a subject, h *Host) Check {

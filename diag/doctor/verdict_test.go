@@ -251,12 +251,16 @@ func TestAKernelWithoutXDPIsBrokenOnlyForNativeSRv6(t *testing.T) {
 }
 
 // Linux 6.3 reports that a veth has no native XDP while its queues do not match, but more queues would not help there.
-func TestAVethHasAFPacketBecauseTheKernelCannotHandOverSockets(t *testing.T) {
+func TestOnlyThePluginsVethHasAFPacketBecauseTheKernelCannotHandOverSockets(t *testing.T) {
 	config, facts := well()
 	facts.Host.NoHandover = true
 	port := &facts.Devices[2]
 	port.Packet = true
 	port.Native = false
+	if r := Evaluate(config, facts); len(r.Findings.WithCode(finding.TooFewQueues)) != 1 {
+		t.Errorf("a veth that a user has created has the findings %q, want one about its queues", r.Findings.Strings())
+	}
+	port.Name = "picot0123456789"
 	r := Evaluate(config, facts)
 	explains := func(c Check) bool { return c.Object == port.Name && strings.Contains(c.Found, "cannot hand over") }
 	if len(r.Findings) > 0 || !slices.ContainsFunc(r.Checks, explains) {

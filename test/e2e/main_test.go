@@ -71,7 +71,7 @@ func overBothTransports(t *testing.T, test func(*testing.T, lab.Options)) {
 // forceAFPacket is true if all labs use the port driver af_packet, regardless of their options.
 var forceAFPacket = os.Getenv("PICOT_DRIVER") == "af_packet"
 
-// requireAFXDP skips the test with PICOT_DRIVER=af_packet, and on a kernel before Linux 6.4, where veths get af_packet.
+// requireAFXDP skips the test with PICOT_DRIVER=af_packet, and on a kernel before Linux 6.4, where the lab's pods get af_packet.
 // Call it in a test that examines the XDP program of a pod's port.
 func requireAFXDP(t *testing.T) {
 	t.Helper()

@@ -17,7 +17,6 @@ import (
 	"picot.dev/picot/internal/control/status"
 	"picot.dev/picot/internal/testkit"
 	"picot.dev/picot/test/lab"
-	"picot.dev/picot/xsk/xsktest"
 )
 
 // TestWithAFPacket repeats some tests with the port driver af_packet instead of af_xdp. Set PICOT_DRIVER=af_packet to
@@ -68,9 +67,6 @@ func (c *cluster) portOfPod(p *lab.Pod) *status.Port {
 // useDriver sets spec.portDriver of the network red, and waits until all ports use that driver.
 func (s *site) useDriver(want string) {
 	s.t.Helper()
-	if want == status.DriverXDP {
-		xsktest.RequireHandover(s.t) // otherwise no veth gets that driver
-	}
 	s.must(s.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, lab.PortDriver(want)))
 	for _, n := range s.Nodes() {
 		s.at(n, "all ports use "+want, func(st status.Status) error {

@@ -10,16 +10,21 @@ package e2e
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/fastpath"
 	"picot.dev/picot/internal/finding"
 	"picot.dev/picot/internal/testkit"
+	cniapi "picot.dev/picot/k8s/cni/api"
 	"picot.dev/picot/test/lab"
 	"picot.dev/picot/test/lab/testnet"
 	"picot.dev/picot/xsk"
@@ -36,20 +41,37 @@ func kindOfUpgrade(n *lab.Node) string {
 	return inPlace
 }
 
-// With the default transport, an upgrade loses no ping on any kernel.
-func TestKernelUpgradeLosesNoPing(t *testing.T) {
+// newClusterWithAuto returns a cluster whose Network leaves the choice of the port driver to the agents on every kernel.
+func newClusterWithAuto(t *testing.T) *cluster {
 	c := newCluster(t, defaults, lab.Routed)
+	c.must(c.AddNetwork("red", 100, []string{"10.0.0.0/24", "fd00:10::/64"}, "portDriver: Auto"))
+	return c
+}
+
+// pluginsPod adds a pod whose veth has the name and the offloads that the CNI plugin would give it.
+func (c *cluster) pluginsPod(n *lab.Node, number int) *lab.Pod {
+	c.t.Helper()
+	o := podOptions(n, number)
+	o.Interface = cniapi.DeviceName(o.Name, lab.PodDevice)
+	p, err := c.AddPod(o)
+	c.must(err)
+	return p
+}
+
+// With the default transport and the CNI plugin's veths, an upgrade loses no ping on any kernel.
+func TestKernelUpgradeLosesNoPing(t *testing.T) {
+	c := newClusterWithAuto(t)
 	node := c.node(lab.NodeOptions{})
-	from := c.pod(node, 1)
-	plain := c.nativePod(node, 2, 1)
+	from := c.pluginsPod(node, 1)
+	local := c.pluginsPod(node, 2)
 	tap := virtualize(c, c.pod(node, 3), tunAll).Pod
-	remote := c.pod(c.node(lab.NodeOptions{}), 4)
+	remote := c.pluginsPod(c.node(lab.NodeOptions{}), 4)
 	c.must(node.Start(c.ctx))
 	c.must(remote.Node.Start(c.ctx))
-	for _, to := range []*lab.Pod{plain, tap, remote} {
+	for _, to := range []*lab.Pod{local, tap, remote} {
 		c.awaitPing(from, to)
 	}
-	wantNoLoss := startLosslessFloods(t, from, plain, tap, remote)
+	wantNoLoss := startLosslessFloods(t, from, local, tap, remote)
 	for _, n := range c.Nodes() {
 		c.must(n.TakeOver(c.ctx))
 		if kindOfUpgrade(n) != inPlace {
@@ -58,6 +80,40 @@ func TestKernelUpgradeLosesNoPing(t *testing.T) {
 	}
 	wantNoLoss()
 	fact(t, "upgrade with the default transport", kindOfUpgrade(node))
+}
+
+// A user's veth has UDP's segmentation offload on, whether it is plain or prepared as the guide describes. af_packet cannot
+// read such packets before Linux 6.2. The price is a cold start, unless the Network asks for af_packet.
+func TestKernelUpgradeKeepsUDPSegmentsOfAHandMadeVeth(t *testing.T) {
+	c := newClusterWithAuto(t)
+	node := c.node(lab.NodeOptions{})
+	plain, prepared, to := c.nativePod(node, 1, 1), c.pod(node, 2), c.pluginsPod(node, 3)
+	c.on(prepared, "ethtool -K eth0 tx-udp-segmentation on")
+	wantDelivery := func() {
+		t.Helper()
+		for _, from := range []*lab.Pod{plain, prepared} {
+			c.awaitPing(from, to)
+			f := c.udpFlows(from, to, to.IP4(), 1)
+			const segments, size = 10, 1000
+			c.setOption(f.senders[0].(*net.UDPConn), unix.SOL_UDP, unix.UDP_SEGMENT, size)
+			b := make([]byte, segments*size)
+			_, err := f.senders[0].Write(b)
+			c.must(err)
+			c.must(f.receiver.SetReadDeadline(time.Now().Add(patience)))
+			for i := range segments {
+				if n, err := f.receiver.Read(b); err != nil || n != size {
+					t.Fatalf("datagram %d of %s has %d bytes: %v", i, from.Name, n, err)
+				}
+			}
+		}
+	}
+	c.must(node.Start(c.ctx))
+	wantDelivery()
+	c.must(node.TakeOver(c.ctx))
+	if got := kindOfUpgrade(node); (got == inPlace) != xsk.CanHandOver() {
+		t.Errorf("the kernel can hand over sockets: %t, but the upgrade was: %s", xsk.CanHandOver(), got)
+	}
+	wantDelivery()
 }
 
 // An uplink of native SRv6 has AF_XDP sockets on every kernel. If they cannot be handed over, the new agent logs the reason,

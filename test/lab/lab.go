@@ -131,7 +131,9 @@ func (l *Lab) MTU() int {
 	return model.DefaultMTU
 }
 
-// AFPacket reports whether the lab's pods have the port driver af_packet by default.
+// AFPacket reports whether the lab's pods have the port driver af_packet by default. They stand for the CNI plugin's pods,
+// which get that driver if the kernel cannot hand over AF_XDP sockets. The agent knows those by their devices' names, so
+// the lab's Networks ask for the driver there.
 func (l *Lab) AFPacket() bool { return l.options.AFPacket || !xsk.CanHandOver() }
 
 // Nodes returns the lab's nodes in the order in which they were added.

@@ -49,7 +49,7 @@ func (l *Lab) AddNetwork(name string, id int, prefixes []string, extra string) e
 	if l.MTU() != model.DefaultMTU && !strings.Contains(extra, "mtu:") {
 		extra = fmt.Sprintf("mtu: %d\n%s", l.MTU(), extra)
 	}
-	if l.options.AFPacket && !strings.Contains(extra, "portDriver:") {
+	if l.AFPacket() && !strings.Contains(extra, "portDriver:") {
 		extra = "portDriver: AFPacket\n" + extra
 	}
 	return l.WriteManifest("network-"+name, object("Network", name, "", append([]string{

@@ -26,13 +26,15 @@ import (
 // guest decides by itself which offloads it uses. So must all ports if the kernel rules out AF_XDP, and a NIC whose
 // driver would lose frames with AF_XDP. requested is true if the port's Network asks for af_packet.
 //
-// A veth must if the kernel cannot hand over AF_XDP sockets, because one such socket makes every upgrade a cold start.
-// A representor keeps AF_XDP there, because it is chosen for its speed.
+// A veth of the CNI plugin must if the kernel cannot hand over AF_XDP sockets, because one such socket makes every upgrade
+// a cold start. Any other veth keeps AF_XDP there, because its workload may use segmentation offloads whose packets
+// af_packet loses, such as that of UDP before Linux 6.2. Native XDP turns them off at the peer (veth_xdp_set in
+// drivers/net/veth.c). A representor keeps AF_XDP too, because it is chosen for its speed.
 func NeedsPacket(k device.Kernel, l linkmon.Link, requested bool) bool {
 	if l.Type == "tuntap" || requested || k.CheckXDP() != nil {
 		return true
 	}
-	return (l.Type == "veth" && !k.CanHandOver()) || device.PortLosesFrames(k, l)
+	return (device.IsOwnVeth(l) && !k.CanHandOver()) || device.PortLosesFrames(k, l)
 }
 
 func (m *Manager) wantsPacket(e model.Endpoint, l linkmon.Link) bool {
