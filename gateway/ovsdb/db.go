@@ -67,6 +67,7 @@ var ErrNotConnected = errors.New("not connected yet")
 type DB struct {
 	opt     Options
 	stats   Stats
+	indexes raftIndexes
 	session atomic.Pointer[Session]
 	rewatch chan struct{}
 	watch   atomic.Uint64 // a version number that increases whenever Watch changes which rows are monitored
@@ -156,7 +157,7 @@ func (d *DB) runSession(ctx context.Context, id uint64) {
 func (d *DB) connect(ctx context.Context, tables []Table) (*Session, error) {
 	var failures []error
 	for _, endpoint := range d.opt.Remote.Endpoints {
-		s, err := open(ctx, &d.opt, endpoint, tables, &d.stats, d.notify)
+		s, err := d.open(ctx, endpoint, tables)
 		if err == nil {
 			return s, nil
 		}

@@ -6,7 +6,8 @@
 // A [DB] has at most one [Session], which is one connection with one monitor. A Session never reconnects.
 // When the connection fails, the DB discards the cache and opens a new Session with a new ID, so the cache
 // cannot miss a deletion. A reconciler that sees a new ID must resync completely. A change of the monitored
-// rows also starts a new Session.
+// rows also starts a new Session. A DB leaves a server that has lost its Raft cluster, and never returns to older data
+// of the same cluster.
 //
 // Callers must use events only to wake up, and then read the cache: libovsdb drops events when more than
 // 65,536 are pending.

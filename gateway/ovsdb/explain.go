@@ -23,7 +23,8 @@ var ErrCertificate = errors.New("certificate refused")
 // closed connection. explain therefore repeats the handshake and reads the alert.
 func explain(ctx context.Context, endpoint string, f Files, err error) error {
 	addr, ok := strings.CutPrefix(endpoint, "ssl:")
-	if !ok || errors.Is(err, errNotLeader) {
+	_, unfit := errors.AsType[unfitError](err)
+	if !ok || unfit {
 		return err
 	}
 	cfg, cfgErr := f.tlsConfig()

@@ -51,6 +51,7 @@ type Session struct {
 	cache    *cache.TableCache
 	opt      *Options
 	stats    *Stats
+	server   serverCheck
 
 	mu     sync.Mutex
 	synced bool                  // the cache holds the initial rows
@@ -59,17 +60,17 @@ type Session struct {
 
 // open connects to one server, starts the monitor and returns once the cache holds the initial rows. The Session
 // ends with ctx at the latest.
-func open(ctx context.Context, o *Options, endpoint string, tables []Table, stats *Stats, changed func(table string)) (*Session, error) {
-	socket, err := dial(ctx, endpoint, o.Remote.Files)
+func (d *DB) open(ctx context.Context, endpoint string, tables []Table) (*Session, error) {
+	socket, err := dial(ctx, endpoint, d.opt.Remote.Files)
 	if err != nil {
 		return nil, err
 	}
-	s := &Session{endpoint: endpoint, opt: o, stats: stats}
+	s := &Session{endpoint: endpoint, opt: &d.opt, stats: &d.stats, server: newServerCheck(&d.opt, &d.indexes)}
 	s.conn = newConn(ctx, socket, map[string]func(json.RawMessage) error{
 		"update2": s.update,
-		"update":  func(updates json.RawMessage) error { return checkLeader(o.Database, updates) },
+		"update":  s.server.check,
 	})
-	if err := s.start(ctx, tables, changed); err != nil {
+	if err := s.start(ctx, tables, d.notify); err != nil {
 		s.conn.fail(err)
 		return nil, err
 	}
@@ -83,10 +84,8 @@ func (s *Session) start(ctx context.Context, tables []Table, changed func(table 
 	if err != nil {
 		return err
 	}
-	if s.opt.LeaderOnly {
-		if err := s.monitorLeader(ctx); err != nil {
-			return err
-		}
+	if err := s.server.monitor(ctx, s.conn); err != nil {
+		return err
 	}
 	s.cache.AddEventHandler(&cache.EventHandlerFuncs{
 		AddFunc:    func(table string, _ model.Model) { changed(table) },

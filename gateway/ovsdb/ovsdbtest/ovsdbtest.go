@@ -112,23 +112,46 @@ func Start(t testing.TB, schema string, flags ...string) *Server {
 	return start(t, func(dir string) (*Server, error) { return New(dir, schema, flags...) })
 }
 
-// StartCluster runs a Raft cluster of two northbound servers until the test ends. Its election timer is the
-// maximum of ten minutes, so the leader changes only by [Server.Resign], even on a busy machine.
-func StartCluster(t testing.TB) (leader, follower *Server) {
+// NoElections is the longest election timer. With it the leader changes only by [Server.Resign], even on a busy machine,
+// and no server notices that it is cut off.
+const NoElections = 10 * time.Minute
+
+// StartCluster runs a Raft cluster of n northbound servers until the test ends. The first is its first leader.
+func StartCluster(t testing.TB, n int, electionTimer time.Duration) []*Server {
 	t.Helper()
 	raft := func(file string) string { return "unix:" + file + ".raft" }
-	leader = start(t, func(dir string) (*Server, error) {
+	all := []*Server{start(t, func(dir string) (*Server, error) {
 		return create(dir, NB, nil, func(file, schema string) []string {
-			return []string{"--election-timer=600000", "create-cluster", file, schema, raft(file)}
+			return []string{fmt.Sprint("--election-timer=", electionTimer.Milliseconds()), "create-cluster", file, schema, raft(file)}
 		})
-	})
-	follower = start(t, func(dir string) (*Server, error) {
-		return create(dir, NB, nil, func(file, _ string) []string {
-			return []string{"join-cluster", file, "OVN_Northbound", raft(file), raft(leader.File)}
+	})}
+	for range n - 1 {
+		follower := start(t, func(dir string) (*Server, error) {
+			return create(dir, NB, nil, func(file, _ string) []string {
+				return []string{"join-cluster", file, "OVN_Northbound", raft(file), raft(all[0].File)}
+			})
 		})
+		follower.run(t, "ovsdb-client", "wait", follower.Remote(), "OVN_Northbound", "connected")
+		all = append(all, follower)
+	}
+	return all
+}
+
+// StartRelay runs a relay of a northbound server until the test ends.
+func StartRelay(t testing.TB, source *Server) *Server {
+	t.Helper()
+	relay := start(t, func(dir string) (*Server, error) {
+		s := &Server{Prefix: source.Prefix, File: "relay:OVN_Northbound:" + source.Remote(), Socket: filepath.Join(dir, "relay.sock"), dir: dir}
+		return s, s.Start()
 	})
-	follower.run(t, "ovsdb-client", "wait", follower.Remote(), "OVN_Northbound", "connected")
-	return leader, follower
+	relay.run(t, "ovsdb-client", "wait", relay.Remote(), "OVN_Northbound", "connected")
+	return relay
+}
+
+// CutOff makes a server of a cluster lose its peers. Its clients stay connected.
+func (s *Server) CutOff(t testing.TB) {
+	t.Helper()
+	s.run(t, "ovs-appctl", "-t", s.Socket+".ctl", "cluster/failure-test", "stop-raft-rpc")
 }
 
 // Resign makes the leader of a cluster transfer its leadership. Its clients stay connected.
