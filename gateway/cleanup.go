@@ -17,6 +17,7 @@ import (
 	"picot.dev/picot/gateway/bridge"
 	"picot.dev/picot/gateway/openflow"
 	db "picot.dev/picot/gateway/ovsdb"
+	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
 	"picot.dev/picot/internal/retry"
 )
@@ -66,8 +67,8 @@ func (u *cleanup) run(ctx context.Context, cfg Config) error {
 	for i, d := range []struct {
 		name, table string
 		remote      db.Remote
-		// watch selects a table with few rows. Cleanup does not need these rows, but a database
-		// session must monitor at least one table.
+		// watch selects a table with few rows, because a database session must monitor at least one table.
+		// NB_Global also holds the record of the static bindings.
 		watch db.Table
 	}{
 		{db.Northbound, db.TableStaticMACBinding, cfg.NB, db.Table{Name: db.TableNBGlobal}},
@@ -198,29 +199,53 @@ func (u *cleanup) cleanTable(ctx context.Context, d *db.DB, table string) (err e
 		return err
 	}
 	<-u.bridgesDone
-	res, err := s.Transact(ctx, ovsdb.Operation{Op: ovsdb.OperationSelect, Table: table, Columns: []string{"_uuid", "logical_port"}})
+	record := readRecord(s, c.cfg.Node) // the southbound database has none
+	rows, err := ownRows(ctx, s, table, record)
 	if err != nil {
 		return err
 	}
-	rows := slices.DeleteFunc(res[0].Rows, func(r ovsdb.Row) bool {
-		id, _ := r["_uuid"].(ovsdb.UUID)
-		port, _ := r["logical_port"].(string)
-		return !db.Owned(id.GoUUID) || (port != wakePort && !topology.IsRouterPort(port, c.cfg.Node))
+	outcomes, err := s.Batch(ctx, len(rows), batchSize, func(i int) (ovsdb.Operation, bool) {
+		op := ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{db.ByUUID(rows[i].UUID)}}
+		return op, !u.theirs(table, rows[i].Port)
 	})
-	own := len(rows)
-	rows = slices.DeleteFunc(rows, func(r ovsdb.Row) bool {
-		port, _ := r["logical_port"].(string)
-		return u.theirs(table, port)
-	})
-	if left := own - len(rows); left > 0 {
-		c.cfg.Log.Warn("bindings of picot are left to the program that now suppresses flooding", "table", table, "rows", left,
+	var remaining []static.Row
+	for i, o := range outcomes {
+		err = errors.Join(err, o.Err)
+		if !o.Done {
+			remaining = append(remaining, rows[i])
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if len(remaining) > 0 {
+		c.cfg.Log.Warn("bindings of picot are left to the program that now suppresses flooding", "table", table, "rows", len(remaining),
 			"fix", "run picot-gateway cleanup if that program stops suppressing flooding")
 	}
-	outcomes, err := s.Batch(ctx, len(rows), batchSize, func(i int) (ovsdb.Operation, bool) {
-		return ovsdb.Operation{Op: ovsdb.OperationDelete, Table: table, Where: []ovsdb.Condition{db.Equal("_uuid", rows[i]["_uuid"])}}, true
-	})
-	for _, o := range outcomes {
-		err = errors.Join(err, o.Err)
+	return record.update(ctx, s, remaining, nil)
+}
+
+// ownRows returns the rows of a table of bindings that picot has inserted for the record's node.
+func ownRows(ctx context.Context, s *db.Session, table string, record staticRecord) (rows []static.Row, err error) {
+	columns := []string{"_uuid", "logical_port"}
+	if table == db.TableStaticMACBinding {
+		columns = append(columns, "ip", "mac", "override_dynamic_mac")
 	}
-	return err
+	res, err := s.Transact(ctx, ovsdb.Operation{Op: ovsdb.OperationSelect, Table: table, Columns: columns})
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range res[0].Rows {
+		id, _ := r["_uuid"].(ovsdb.UUID)
+		row := static.Row{UUID: id.GoUUID}
+		row.Port, _ = r["logical_port"].(string)
+		row.IP, _ = r["ip"].(string)
+		row.MAC, _ = r["mac"].(string)
+		row.Override, _ = r["override_dynamic_mac"].(bool)
+		row.Ours = record.owns(row)
+		if row.Ours && (row.Port == wakePort || topology.IsRouterPort(row.Port, record.node)) {
+			rows = append(rows, row)
+		}
+	}
+	return rows, nil
 }

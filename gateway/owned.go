@@ -8,6 +8,7 @@ import "picot.dev/picot/gateway/topology"
 //
 //	flows                            "picot" in the cookie (gateway/openflow)
 //	Static_MAC_Binding, MAC_Binding  "picot" in the row's UUID (gateway/ovsdb)
+//	Static_MAC_Binding, restored     an entry in the node's record in NB_Global (static_record.go)
 //
 // picot removes nothing without the mark, except a MAC_Binding row that a follower learned itself: without
 // flooding, the follower cannot keep that row correct. picot changes no setting of the switch.

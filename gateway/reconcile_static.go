@@ -5,6 +5,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net/netip"
 	"reflect"
@@ -17,6 +18,8 @@ import (
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/gateway/topology"
+	"picot.dev/picot/internal/finding"
+	"picot.dev/picot/internal/usertext"
 )
 
 // staticReconciler maintains the Static_MAC_Binding rows of this node's gateway routers.
@@ -56,15 +59,24 @@ func (s *staticReconciler) reconcile(ctx context.Context, _ bool) error {
 	in := c.inputs.Load()
 	// Ignore errors about malformed Nodes, because the topology reconciler reports the same errors.
 	s.nodes.SetNodes(in.Nodes)
-	plan := static.Input{Rows: staticRows(sess), IPv4: c.cfg.IPv4, IPv6: c.cfg.IPv6}
+	rows, record := staticRows(sess, c.cfg.Node)
+	plan := static.Input{Rows: rows, IPv4: c.cfg.IPv4, IPv6: c.cfg.IPv6}
 	plan.Ports = s.ports(g, in, plan.Rows, routerPorts(sess))
 	ops := s.withhold(g, plan, static.Plan(plan))
+	c.health.set("static bindings in the way", obstacleFinding(static.Obstacles(plan)))
 	// Delete obsolete Static_MAC_Binding rows before updating or inserting any.
 	i := slices.IndexFunc(ops, func(op static.Op) bool { return op.Kind != static.Delete })
 	if i < 0 {
 		i = len(ops)
 	}
 	refused, err := s.write(ctx, sess, ops[:i], &plan)
+	if err == nil {
+		err = record.update(ctx, sess, plan.Rows, ops[i:])
+		if errors.Is(err, db.ErrRejected) { // the routers need their rows more than a backup needs the record
+			refused = errors.Join(refused, err)
+			err = nil
+		}
+	}
 	if err == nil {
 		var more error
 		more, err = s.write(ctx, sess, ops[i:], &plan)
@@ -192,13 +204,38 @@ func (s *staticReconciler) ports(g *groups, in *Inputs, rows []static.Row, live 
 	return out
 }
 
-func staticRows(s *db.Session) []static.Row {
-	cached := db.Rows[db.StaticMACBinding](s, db.TableStaticMACBinding)
-	rows := make([]static.Row, 0, len(cached))
+// staticRows returns all static bindings, and the node's record of them.
+func staticRows(s *db.Session, node string) (rows []static.Row, record staticRecord) {
+	var cached map[string]*db.StaticMACBinding
+	s.Snapshot(func() {
+		cached = db.Rows[db.StaticMACBinding](s, db.TableStaticMACBinding)
+		record = readRecord(s, node)
+	})
+	rows = make([]static.Row, 0, len(cached))
 	for _, r := range cached {
-		rows = append(rows, static.Row{UUID: r.UUID, Port: r.LogicalPort, IP: r.IP, MAC: r.MAC, Override: r.Override, Ours: db.Owned(r.UUID)})
+		row := static.Row{UUID: r.UUID, Port: r.LogicalPort, IP: r.IP, MAC: r.MAC, Override: r.Override}
+		row.Ours = record.owns(row)
+		rows = append(rows, row)
 	}
-	return rows
+	return rows, record
+}
+
+// obstacleFinding reports the rows that keep routers from another node, and that picot may not correct.
+func obstacleFinding(rows []static.Row) finding.List {
+	if len(rows) == 0 {
+		return nil
+	}
+	r := rows[0]
+	return finding.List{{
+		Code: finding.GatewayBindingOutdated, Object: database(db.Northbound), Severity: finding.Problem,
+		Cause:  fmt.Sprintf("picot does not own the static binding of %s on %s, whose MAC is not that of its node (%d in all)", r.IP, r.Port, len(rows)),
+		Remedy: "run " + deleteCommand(r.Port, r.IP) + ", and picot writes the right one",
+	}}
+}
+
+// deleteCommand returns the command with which an administrator deletes a static binding.
+func deleteCommand(port, ip string) string {
+	return "ovn-nbctl static-mac-binding-del " + usertext.Shell(port) + " " + usertext.Shell(ip)
 }
 
 // notify tells the mirror reconciler which addresses have a Static_MAC_Binding row. The mirror

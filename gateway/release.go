@@ -5,14 +5,12 @@ package gateway
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	db "picot.dev/picot/gateway/ovsdb"
 	"picot.dev/picot/gateway/static"
 	"picot.dev/picot/internal/finding"
-	"picot.dev/picot/internal/usertext"
 )
 
 // Release makes the bridges flood ARP and NDP again and removes picot's static bindings, so that the routers
@@ -81,7 +79,7 @@ func (s *staticReconciler) withhold(g *groups, plan static.Input, ops []static.O
 	if i := slices.IndexFunc(ops, withheld); i >= 0 && s.c.cfg.DisableUDNARPNDPFlood && g.useStatic {
 		problem = failed(finding.GatewayBindingOutdated, finding.Node(s.c.cfg.Node),
 			errors.New("a binding that picot left to another program does not match the Nodes"),
-			fmt.Sprintf("unless that program corrects it, run ovn-nbctl static-mac-binding-del %s %s", usertext.Shell(ops[i].Port), ops[i].IP))
+			"unless that program corrects it, run "+deleteCommand(ops[i].Port, ops[i].IP))
 	}
 	s.c.health.set("static bindings of another program", problem)
 	return slices.DeleteFunc(ops, withheld)

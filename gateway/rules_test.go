@@ -154,9 +154,9 @@ func TestNorthdIsWokenAfterADeletedRouter(t *testing.T) {
 	transactions := &r.c.nb.Stats().Transactions
 	before := transactions.Load()
 	r.do(r.RemoveRouter("a"))
-	testkit.Eventually(t, "picot has deleted the router's rows, and inserted and deleted the dummy row", func() error {
-		if n := transactions.Load() - before; n != 3 {
-			return fmt.Errorf("got %d transactions, want 3", n)
+	testkit.Eventually(t, "picot has deleted the router's rows, updated its record, and inserted and deleted the dummy row", func() error {
+		if n := transactions.Load() - before; n != 4 {
+			return fmt.Errorf("got %d transactions, want 4", n)
 		}
 		return nil
 	})

@@ -73,9 +73,10 @@ type Interface struct {
 
 // NBGlobal is the only row of the table NB_Global. northd writes its version into Options.
 type NBGlobal struct {
-	UUID    string            `ovsdb:"_uuid"`
-	Name    string            `ovsdb:"name"`
-	Options map[string]string `ovsdb:"options"`
+	UUID        string            `ovsdb:"_uuid"`
+	Name        string            `ovsdb:"name"`
+	Options     map[string]string `ovsdb:"options"`
+	ExternalIDs map[string]string `ovsdb:"external_ids"`
 }
 
 // Router is a row of Logical_Router; Ports are Logical_Router_Port row UUIDs.

@@ -21,7 +21,7 @@ const (
 // rows by its first bits.
 //
 // The UUID is also picot's mark, because Static_MAC_Binding and MAC_Binding have no external_ids. "ovsdb-client
-// restore" assigns new UUIDs, and picot then treats its static bindings as foreign. Test: TestLabKeepsRowsOfOthers.
+// restore" assigns new UUIDs, so package gateway also keeps a record of its static bindings. Test: TestLabKeepsRowsOfOthers.
 func BindingUUID(port, ip string) string {
 	h := sha256.Sum256([]byte(port + " " + ip))
 	h[6], h[8] = h[6]&0x0f|0x80, h[8]&0x3f|0x80 // set the UUID's version field to 8 and its variant bits (RFC 9562)

@@ -150,6 +150,14 @@ func Rows[T any](s *Session, table string) map[string]*T {
 	return out
 }
 
+// Snapshot calls read while no update changes the cache, so that read sees all tables as of the same transaction.
+// read must not wait for the server.
+func (s *Session) Snapshot(read func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	read()
+}
+
 // Transact runs the operations as one transaction with the configured timeout, and checks every result. The
 // error wraps ErrRejected if the server applied nothing, or ErrGone if the Session has ended.
 func (s *Session) Transact(ctx context.Context, ops ...ovsdb.Operation) ([]ovsdb.OperationResult, error) {

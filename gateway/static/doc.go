@@ -13,5 +13,5 @@
 //	deleted router             its rows are removed first: northd before 25.03 commits nothing while one is left
 //
 // Plan changes or removes only rows that picot inserted. It adds no row for an address that already has a row
-// of another program.
+// of another program. A [Record] recognises picot's rows after a restore of the database.
 package static

@@ -7,6 +7,7 @@ import (
 	"hash/maphash"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"picot.dev/picot/internal/packet"
 )
@@ -107,6 +108,31 @@ func Plan(in Input) []Op {
 		})
 	}
 	return slices.Concat(gone, deletes, updates, inserts)
+}
+
+// Obstacles returns the rows of other programs that give a follower another MAC address for a node than Plan would. They
+// are sorted by port and address.
+func Obstacles(in Input) (found []Row) {
+	foreign := map[string][]Row{}
+	for _, r := range in.Rows {
+		if !r.Ours {
+			foreign[r.Port] = append(foreign[r.Port], r)
+		}
+	}
+	var w wanted
+	for _, p := range in.Ports {
+		if p.Role != Follower {
+			continue
+		}
+		w.update(in, p)
+		for _, r := range foreign[p.Name] {
+			if i, ok := w.index(r.IP); ok && !strings.EqualFold(r.MAC, w.list[i].MAC) {
+				found = append(found, r)
+			}
+		}
+	}
+	slices.SortFunc(found, func(a, b Row) int { return cmp.Or(cmp.Compare(a.Port, b.Port), cmp.Compare(a.IP, b.IP)) })
+	return found
 }
 
 // wanted holds the Static_MAC_Binding rows that one router port should have. Most ports need the

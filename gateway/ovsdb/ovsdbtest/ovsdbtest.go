@@ -160,6 +160,19 @@ func (s *Server) Resign(t testing.TB) {
 	s.run(t, "ovs-appctl", "-t", s.Socket+".ctl", "cluster/failure-test", "transfer-leadership")
 }
 
+// Backup runs "ovsdb-client backup". It returns a function that runs "ovsdb-client restore" with that backup.
+func (s *Server) Backup(t testing.TB) (restore func()) {
+	t.Helper()
+	backup, err := exec.CommandContext(testkit.Context(t), s.Program("ovsdb-client"), "backup", s.Remote()).Output()
+	testkit.Must(t, err)
+	file := filepath.Join(t.TempDir(), "backup")
+	testkit.Must(t, os.WriteFile(file, backup, 0o600))
+	return func() {
+		t.Helper()
+		s.run(t, "sh", "-c", `exec "$0" restore "$1" <"$2"`, s.Program("ovsdb-client"), s.Remote(), file)
+	}
+}
+
 func (s *Server) run(t testing.TB, program string, args ...string) {
 	t.Helper()
 	out, err := exec.CommandContext(testkit.Context(t), s.Program(program), args...).CombinedOutput()
