@@ -274,3 +274,22 @@ func TestACarriedGroupReportsIsolationAndItsRateLimit(t *testing.T) {
 		t.Errorf("a flood is reported as %+v", got)
 	}
 }
+
+func TestDroppedHeartbeatsHaveTheirOwnAdvice(t *testing.T) {
+	n, w := FullNode(t), walk.New(16, walk.DefaultLimits())
+	network := n.Snapshot().Networks[n.Snapshot().PortByID(n.PortA).Net].Network
+	network.Multicast.Enabled = true
+	n.Must(n.SetNetwork(network))
+	s := n.Snapshot()
+	p, frame := s.PortByID(n.PortA), udp(t, "ff02::66", 2029)
+	for range 3000 {
+		w.FromPort(s, p, []walk.Frame{{Buf: frame, Len: len(frame)}})
+	}
+	got := w.DroppedFlows.Take()
+	if len(got) != 1 {
+		t.Fatalf("a flood is reported as %+v", got)
+	}
+	if a, ok := remedy.For(s, p, got[0]); !ok || !strings.HasPrefix(a.Frames, "HSRP") || !strings.Contains(a.Cause, "heartbeats") {
+		t.Errorf("the advice is %+v", a)
+	}
+}
