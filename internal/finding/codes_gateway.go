@@ -26,8 +26,8 @@ const (
 	GatewayAgingTooFast Code = "GatewayAgingTooFast"
 	// GatewayFlowsFailed means that the OVN gateway cannot install or remove the flows of a bridge.
 	GatewayFlowsFailed Code = "GatewayFlowsFailed"
-	// GatewayBindingOutdated means that a static binding does not match the Nodes, and that picot does not own it, or has
-	// left it to another program.
+	// GatewayBindingOutdated means that a static binding that picot does not own, or has left to another program, does
+	// not match the Nodes.
 	GatewayBindingOutdated Code = "GatewayBindingOutdated"
 	// GatewayAddressContested means that two nodes claim an address, or another MAC answers for it. picot copies the
 	// learned binding instead.
