@@ -78,7 +78,8 @@ func TestHeartbeatsOfHonestRoutersAllPass(t *testing.T) {
 }
 
 func TestAFloodOfHeartbeatsIsLimitedAndCrowdsOutNothing(t *testing.T) {
-	for members, want := range map[int]int{0: 2000 + 2000, 97: (16_000 + 100_000) / 100} {
+	const furtherCopies = 6 // for the club's own members
+	for members, want := range map[int]int{0: 2000 + 2000, 97: (16_000 + 100_000) / (97 + furtherCopies)} {
 		c := newClub(t, "239.1.1.1")
 		c.addMembers(members)
 		hsrp := c.to(Addr("224.0.0.102"), 'a', udp(1985, 1985))
@@ -141,8 +142,9 @@ func TestFramesWithoutIPPassOnlyBetweenPortsWithoutSecurity(t *testing.T) {
 			c.want("isolation", 'a', from(hostMAC('a')), "node2")
 			c.w.Now += int64(time.Second)
 			_, passed := c.passed(from(hostMAC('a')), 10_000, time.Second)
-			if passed < 299 || passed > 301 {
-				t.Errorf("%d frames passed in a second, want 300", passed)
+			want := map[string]int{"IS-IS": 4000, "PPPoE": 300}[name] // IS-IS has the limit of heartbeats
+			if passed < want-1 || passed > want+1 {
+				t.Errorf("%d frames passed in a second, want %d", passed, want)
 			}
 			c.network.Multicast = model.Multicast{}
 			c.Must(c.SetNetwork(c.network))

@@ -63,7 +63,7 @@ func limitCases(t *testing.T, c *club) map[string]limitCase {
 		"ARP answers":         {frame: same(ARPFrame(t, packet.Broadcast, mac, 1, ip, c.address('b'))), count: countSent, burst: 1000},
 		"ICMP errors":         {frame: same(DontFragment(UDPFrame(hostMAC('e'), mac, false, 1, 2000))), count: countSent, burst: 50},
 		"frames to all hosts": {frame: same(c.to(Addr("224.0.0.251"), 'a', udp(5353, 5353))), count: countSent, burst: 200},
-		"heartbeats":          {frame: same(c.to(Addr("224.0.0.102"), 'a', udp(1985, 1985))), count: countSent, burst: 200},
+		"heartbeats":          {frame: same(c.to(Addr("224.0.0.102"), 'a', udp(1985, 1985))), count: countSent, burst: 2000},
 		"a MAC that moves":    {frame: func(i int) []byte { return toB(MACVM, i) }, count: countSent, burst: movingBurst},
 		// Of the 8,000 copies, each frame costs three for the further members and 1/32 for the sender.
 		"copies": {frame: same(c.to(c.group, 'a', udp(1, 2))), count: countSent, burst: 2640, chargedLater: true},
