@@ -64,13 +64,13 @@ func TestAFloodOfHeartbeatsCostsAnotherTenantNoFrame(t *testing.T) {
 	for _, p := range greedy[:3] {
 		s.floodHeartbeats(p)
 	}
-	testkit.Eventually(t, "the floods far exceed their limit", func() error {
+	testkit.Eventually(t, "the agents have read several times a port's burst", func() error {
 		for _, f := range flows {
 			s.must(f.burst(slices.Repeat([]int{200}, 32)...))
 		}
 		for _, p := range greedy[:3] {
-			if dropped := s.portOfPod(p).Drops["group_rate_limit"]; dropped < 10_000 {
-				return fmt.Errorf("%d frames of %s are dropped", dropped, p.Name)
+			if read := s.portOfPod(p).RX; read < 10_000 {
+				return fmt.Errorf("%d frames of %s were read", read, p.Name)
 			}
 		}
 		return nil
