@@ -81,7 +81,7 @@ func (c *Checker) Check(t *Table, p *Packet, r Rules, now int64) Verdict {
 			e = p.advanceConnection(e, now>>tickShift)
 		} else {
 			e = p.advanceDatagram(e, now>>tickShift)
-			if p.repeatsQuestion(e) && t.crowded(hash, now>>tickShift) {
+			if p.repeatsQuestion(e) && t.crowded(hash) {
 				e |= asksAgain
 			}
 		}

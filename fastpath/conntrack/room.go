@@ -17,7 +17,8 @@ import (
 // that a flood spares the other hosts. Then the order is that of the table below, and the entry that expires first goes.
 //
 //	the port's share                             the others' share
-//	                                             unanswered flows, if there are more than maxQuestions
+//	expired connections, if most of the share    unanswered flows, if there are more than maxQuestions
+//	  are connections
 //	answered datagram flows                      answered datagram flows
 //	connections, if they outnumber the questions
 //	open questions                               open questions
@@ -95,7 +96,7 @@ func (b *entries) room(e entry, tick int64) int {
 			return -1
 		}
 		return i
-	case ^own == 0: // other hosts must have room even in a damaged table
+	case ^own == 0: // other hosts must have room even if the port has filled the bucket under release 0.3.0
 		return b.victim(own, true, e, tick)
 	case free >= 0:
 		return free
@@ -137,7 +138,11 @@ func (b *entries) victim(s share, own bool, e entry, tick int64) (chosen int) {
 	lowest := int64(math.MaxInt64)
 	for rest := bits.RotateLeft16(uint16(s), -first); rest != 0; rest &= rest - 1 {
 		i := (bits.TrailingZeros16(rest) + first) & (bucketWords - 1)
-		rank := worth[stages[i]] + (int64(b[i]>>expiryShift)-tick-maxLeft-1)&expiryMask
+		rank := worth[stages[i]]
+		if count[established] > half && stages[i] == established && b[i].left(tick) == 0 {
+			rank = notSpent // its peer may have vanished, and such entries would otherwise fill the share for ever
+		}
+		rank += (int64(b[i]>>expiryShift) - tick - maxLeft - 1) & expiryMask
 		if ofHost[b[i]>>hostShift] <= half {
 			rank += otherHost
 		}
@@ -148,10 +153,10 @@ func (b *entries) victim(s share, own bool, e entry, tick int64) (chosen int) {
 	return chosen
 }
 
-// crowded reports whether the bucket of this hash has many flows. It reads one word, because words are used in order.
-func (t *Table) crowded(hash uint64, tick int64) bool {
-	e := entry(t.bucket(hash)[crowdedWords-1].Load())
-	return e&connected != 0 || e.left(tick) != 0
+// crowded reports whether the bucket of this hash has had many flows at once. It reads one word, because words are used in
+// order, and never cleared.
+func (t *Table) crowded(hash uint64) bool {
+	return t.bucket(hash)[crowdedWords-1].Load() != 0
 }
 
 // noteLost records that the port's connection e is about to be displaced.

@@ -234,6 +234,16 @@ func TestAnOpenQuestionOutlastsAnsweredOnes(t *testing.T) {
 	})
 }
 
+// The table sees no end of an SCTP association, or of a connection whose peer has vanished.
+func TestDeadConnectionsDisplaceNoLiveStream(t *testing.T) {
+	x := newPod()
+	wantAll(t, "connect", 60_000, func(i int) bool { return x.to(server, packet.ProtoSCTP, i).connect() })
+	x.now = 24 * time.Hour
+	stream := func(i int) flow { return x.to(server, packet.ProtoUDP, i) }
+	wantAll(t, "ask", 2000, func(i int) bool { return stream(i).out(datagram) && stream(i).in(datagram) })
+	wantAll(t, "the stream continues", 2000, func(i int) bool { return stream(i).in(datagram) })
+}
+
 // Outsiders can make a resolver ask, so its questions must not make the table pick up.
 func TestQuestionsDisplaceNoneOfAFewConnections(t *testing.T) {
 	x := newPod()

@@ -220,7 +220,7 @@ func (t *Table) insert(hash uint64, e entry, tick int64) {
 		if i < 0 {
 			return
 		}
-		if seen[i]&ownConnection == ownConnection && e&openedByPort != 0 {
+		if seen[i]&ownConnection == ownConnection {
 			t.noteLost(seen[i])
 		}
 		if b[i].CompareAndSwap(uint64(seen[i]), uint64(e)) {
