@@ -170,11 +170,12 @@ func (c *Core) admitWaiting(p *port, n *model.Network, waiting []waiter) map[quo
 	admitted := false
 	for _, w := range slices.Backward(waiting) {
 		q, k, full := c.obstacle(p, n, &w.Observation)
-		if full && c.now.Mono-w.since >= roomWait {
+		expired := c.now.Mono-w.Time >= roomWait
+		if full && (expired || c.now.Mono-w.since >= roomWait) {
 			c.reportLimit(p, n, q, w.MAC)
 		}
 		switch {
-		case c.now.Mono-w.Time >= roomWait, c.overtaken(p, n, &w.Observation):
+		case expired, c.overtaken(p, n, &w.Observation):
 		case full:
 			d := demands[q]
 			if d.keys == nil {

@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"picot.dev/picot/fastpath"
+	"picot.dev/picot/fastpath/table"
 	"picot.dev/picot/internal/model"
 	"picot.dev/picot/internal/packet"
+	"picot.dev/picot/learning"
 )
 
 // seesOne stands for workers that have seen only one host.
@@ -26,6 +28,33 @@ func (w seesOne) LastSeen(questions []fastpath.Sighting) {
 		questions[i].OK = q.MAC == w.mac || q.IP.Addr() == w.ip
 		questions[i].At = w.at
 	}
+}
+
+// missedFrames stands for workers that have seen no host, because its port exceeded the limit of observations.
+type missedFrames struct {
+	Workers
+	calls []string
+}
+
+func (w *missedFrames) LastSeen([]fastpath.Sighting) { w.calls = append(w.calls, "LastSeen") }
+
+func (w *missedFrames) Limited() map[table.PortID]uint64 {
+	w.calls = append(w.calls, "Limited")
+	return nil
+}
+
+// A flood may end before the learner next asks for the counts on its own.
+func TestMissedFramesAreCountedBeforeAHostCountsAsSilent(t *testing.T) {
+	learnInBoth(t, func(t *testing.T, bench func() *learnBench) {
+		b := bench()
+		b.counts = false
+		b.asks = []learning.Ask{{}}
+		w := new(missedFrames)
+		b.RunRequests(w, nil)
+		if want := []string{"Limited", "LastSeen"}; !slices.Equal(w.calls, want) {
+			t.Errorf("the workers were asked for %q, want %q", w.calls, want)
+		}
+	})
 }
 
 func TestSightingOfOneHostKeepsNoOtherFromExpiring(t *testing.T) {

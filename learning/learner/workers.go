@@ -70,12 +70,13 @@ func (l *Learner) RunRequests(e Workers, s *table.Snapshot) {
 			_ = e.Send(d.Port.Index(), frame[:arpnd.BuildDefence(frame[:], d.IP, d.MAC, d.To, d.Router, d.Tags)])
 		}
 	}
+	// A host that the workers have not seen is silent only if they have missed no frame of its port.
+	if counts || len(asks) > 0 {
+		l.onLimited(e.Limited())
+	}
 	l.lastSeen(e, asks)
 	for _, p := range probes {
 		l.probe(e, p)
-	}
-	if counts {
-		l.onLimited(e.Limited())
 	}
 }
 
