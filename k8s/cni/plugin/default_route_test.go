@@ -293,3 +293,18 @@ func TestPrimaryPluginStillFindsItsIPv6DefaultRoute(t *testing.T) {
 		t.Errorf("DEL left a placeholder:\n%s", routing)
 	}
 }
+
+// The kubelet's probes come from the node's address, which may be on the LAN.
+func TestRepliesIgnoreAPrefixThatIsAdvertisedLater(t *testing.T) {
+	t.Parallel()
+	p := newRoutedPod(t, noMultus)
+	a := attachment(1)
+	a.Addresses = a.Addresses[:1]
+	a.Gateways = a.Gateways[:1]
+	a.External = true
+	a.SLAAC = true
+	p.add(1, a)
+	p.IP(t, "link set net1 up")
+	p.IP(t, "-6 route add 2001:db8::/64 dev net1 proto ra")
+	p.wantReplies(0)
+}

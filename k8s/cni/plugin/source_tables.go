@@ -51,6 +51,8 @@ func routeBySource(index int, a *cniapi.Attachment, hasHiddenDefault bool) error
 	links := overlapping(routes, index, a)
 	// The pod or Multus may give the new interface a default route after ADD.
 	defaultFollows := podAddsDefaultRoute(a) || (a.Launcher && a.MultusDefaultRoute)
+	// A Router Advertisement adds the LAN's prefixes after ADD, and the node's own address may be in one of them.
+	prefixesFollow := a.SLAAC && len(links) > 0
 	for _, r := range routes {
 		if r.LinkIndex == 0 || r.LinkIndex == index {
 			continue
@@ -58,7 +60,8 @@ func routeBySource(index int, a *cniapi.Attachment, hasHiddenDefault bool) error
 		if hasHiddenDefault {
 			links[r.LinkIndex] = true
 		}
-		if defaultFollows && isDefault(r) { // the other interface cannot rely on the main table
+		mainChanges := defaultFollows || (prefixesFollow && r.Family == netlink.FAMILY_V6)
+		if mainChanges && isDefault(r) { // the other interface cannot rely on the main table
 			links[r.LinkIndex] = true
 			fixed := copyOf(r)
 			fixed.Dst = r.Dst
