@@ -4,8 +4,11 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
+
+	"golang.org/x/sys/unix"
 
 	"picot.dev/picot/agent/lifecycle/restarts"
 	"picot.dev/picot/internal/finding"
@@ -49,7 +52,8 @@ func (a *Agent) followManifests(ctx context.Context) error {
 // StoredManifests returns the content of the manifests that the last agent with these settings accepted. It returns
 // nil if there is none, or if another agent may have applied other content since.
 func (c *Config) StoredManifests() (*manifests.Accepted, error) {
-	if c.storeOutdated() {
+	// On a file system that has become read-only, the last agent could neither update nor remove the file.
+	if c.storeOutdated() || errors.Is(unix.Access(c.StateDir, unix.W_OK), unix.EROFS) {
 		return nil, nil
 	}
 	return c.manifestStore().Load()

@@ -140,7 +140,8 @@ func (d *decoder) object(in *yamlfile.Object) {
 	if want := cmp.Or(k.apiVersion, v1alpha1.APIVersion); in.APIVersion != want {
 		d.c.invalid[ref] = true
 		d.unsupported(in, ref, "apiVersion", want)
-		if field != "" || in.Name == "" {
+		policyWithWrongKind := in.APIVersion == policy.APIVersion && hasPolicyFor(in)
+		if field != "" || in.Name == "" || policyWithWrongKind {
 			d.refuse()
 		}
 		return
@@ -175,6 +176,10 @@ func (d *decoder) object(in *yamlfile.Object) {
 	}
 }
 
+func hasPolicyFor(in *yamlfile.Object) bool {
+	return in.Outline.Part("metadata").Part("annotations").Part(policy.ForAnnotation) != nil
+}
+
 // otherKind records the error of an object whose kind picot does not read. An object of another API affects no other
 // object. Any other may be one of picot's with a misspelt kind, so the file is refused.
 func (d *decoder) otherKind(in *yamlfile.Object, ref model.Ref) {
@@ -188,13 +193,12 @@ func (d *decoder) otherKind(in *yamlfile.Object, ref model.Ref) {
 		}
 	}
 	const asPolicy = model.KindPolicy + " with apiVersion " + policy.APIVersion
-	annotated := in.Outline.Part("metadata").Part("annotations").Part(policy.ForAnnotation) != nil
 	switch {
 	case in.APIVersion == "v1" && in.Outline.Part("items") != nil:
 		unknown("List")
 	case in.Kind == "Node":
 		d.unsupported(in, ref, "apiVersion", "v1")
-	case in.APIVersion == policy.APIVersion || annotated:
+	case in.APIVersion == policy.APIVersion || hasPolicyFor(in):
 		d.unsupported(in, ref, "kind", asPolicy)
 		d.refuse()
 	case in.APIVersion == v1alpha1.APIVersion || (in.APIVersion == "v1" && d.core()[in.Kind] == nil):

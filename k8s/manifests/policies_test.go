@@ -38,6 +38,7 @@ func TestNoMistakeInAManifestLiftsAPolicy(t *testing.T) {
 		{"a wrong entry in the annotation", edit(": red", ": Red"), closed},
 		{"a misspelled namespace", edit("name: db", "name: db\n  namespce: shop"), hidden},
 		{"a misspelled kind", edit("MultiNetworkPolicy", "MultiNetworkPolicies"), hidden},
+		{"the kind of another object", edit("MultiNetworkPolicy", "Network"), hidden},
 		{"another version", edit("v1beta1", "v1"), hidden},
 		{"broken YAML", edit("}]", "]"), hidden},
 	} {
