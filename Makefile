@@ -286,7 +286,7 @@ else
 	@echo 'test-oldest was skipped: set OLDEST_APISERVER to a kube-apiserver of the oldest supported release (CONTRIBUTING.md)'
 endif
 
-# The end-to-end tests with agents that have the race detector and four workers. CI runs the short selection.
+# The end-to-end tests with agents that have the race detector and four workers. The group race runs the short selection.
 test-race test-race-short: test-%: needs-test needs-test-rest $(TEST_PROGRAMS)
 	scripts/test $*
 
