@@ -27,8 +27,8 @@ const (
 	errStale     unfitError = "the server has older data than the gateway has seen (restart the gateway if all servers were reset)"
 )
 
-// raftIndexes holds the highest index of the Raft log that a DB has seen, by the cluster's ID. A cluster that is created
-// anew counts from the start, but has another ID.
+// raftIndexes holds the highest index of the Raft log that a DB has seen, by the cluster's ID. The ID matters
+// because a recreated cluster starts again with low indexes, which must not count as outdated.
 type raftIndexes struct {
 	mu      sync.Mutex
 	highest map[string]int64

@@ -10,8 +10,8 @@ import (
 	"picot.dev/picot/internal/model"
 )
 
-// keepClosed changes objects so that no pod opens while the given file is refused. It may hide a policy that is meant
-// to take over a pod from another, so whatever decides which policies select a pod stays as it was before:
+// keepClosed changes objects so that no pod opens while the given file is refused. That file may contain the
+// replacement of a policy that was deleted or narrowed. So each pod stays selected by the policies that selected it before:
 //   - A policy or Namespace that has vanished stays.
 //   - A policy that now selects differently also keeps isolating the pods that it selected before.
 //   - A new endpoint waits, as does a change of labels or of an endpoint's network. Each has an error.
